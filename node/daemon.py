@@ -10,6 +10,7 @@ import os
 import shutil
 import signal
 import time
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -47,6 +48,7 @@ from node.functions.triggers import FunctionTriggers
 from node.images.sharing.hooks import SharingHooks
 from node.logs.activation import LogForwardingActivator
 from node.network.manager import NetworkManager
+from node.network.monitor import NetworkMonitor
 from node.network.overlay import OverlayNetwork
 from node.reboot.coordination import DowntimeCoordinator
 from node.reconcile import assembly
@@ -228,12 +230,18 @@ class _Daemon:
                 failover=self.failover, prober=prober, purpose="upgrade", request=target
             )
 
+        async def test_system(names: Collection[str] | None) -> dict[str, str]:
+            from node.upgrade import system_tests  # saves memory
+
+            return await asyncio.to_thread(system_tests.run_tests, names)
+
         context = UpgradeContext(
             agent=self.agent,
             exchange=exchange,
             hub=self.hub,
             downtime=downtime,
             downloader=downloader,
+            test_system=test_system,
             statuses=self._statuses,
             neighbours=lambda: sum(
                 e.state == "alive" for e in self.failover.mesh.view.peers.values()
@@ -319,16 +327,14 @@ class _Daemon:
             loop.add_signal_handler(number, stopped.set)
         self.failover.open()
         self.upgrades.wake()
-        self.network.set_overlay(self._build_overlay())
+        network_monitor = self._connect_network()
         loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
         loop.add_signal_handler(signal.SIGUSR2, self._handle_local_request)
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         await self.network.create_nftables_table(self.settings.hooks)
         await self._check_cdi()  # before the first report, which would withdraw the names
         await self._check_firewall()
-        if "pids" in self.host.unlimited:
-            text = "cannot enforce process limits: the kernel has no pids cgroup controller"
-            self.agent.emit_event("weak", "kernel", text)
+        self._check_process_limits()
         self._count_start()
         text = f"edge-node started (start {self.counters.boot})"
         self.agent.emit_event("started", self.device.name, text)
@@ -343,6 +349,7 @@ class _Daemon:
                     self.reconciler.runs.outputs.run(self.wakeup.request_replan),
                     self.failover.run(self.hub),
                     self.network.run(),
+                    network_monitor.run(),
                     self.functions.run(),
                     self._check_podman(),
                     self._watch_firewall(),
@@ -366,6 +373,13 @@ class _Daemon:
         self.failover.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_last_sent_sequence()
+
+    def _check_process_limits(self) -> None:
+        if "pids" in self.host.unlimited:
+            text = "cannot enforce process limits: the kernel has no pids cgroup controller"
+            self.agent.emit_event("weak", "kernel", text)
+            advice = f"boot {self.device.name} with a kernel that has CONFIG_CGROUP_PIDS"
+            self.agent.problems.report("process-limits", text, advice, is_limitation=True)
 
     def _count_start(self) -> bool:
         """Increment the on-disk counter that orders status reports; return True once saved.
@@ -397,6 +411,8 @@ class _Daemon:
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
                 if not warning and (warning := facts.rootless_warning(info)):
                     self.agent.emit_event("weak", "podman", warning)
+                    summary, _, advice = warning.partition("; ")
+                    self.agent.problems.report("rootless", summary, advice, is_limitation=True)
             if problem != self.agent.facts.trouble:
                 self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
                 self.wakeup.site.set()  # neighbours need to know if it can take over
@@ -408,10 +424,10 @@ class _Daemon:
 
     async def _watch_firewall(self) -> None:
         """Periodically check for a firewall that blocks the containers' traffic."""
-        veths = self.runtime.veths
-        while veths.is_ready:
+        while True:
             is_blocking = self.agent.facts.firewall or self.network.dns.lan_status == "firewall"
-            interval = FIREWALL_RECHECK_INTERVAL if is_blocking else FIREWALL_CHECK_INTERVAL
+            is_urgent = is_blocking or not self.runtime.veths.is_ready
+            interval = FIREWALL_RECHECK_INTERVAL if is_urgent else FIREWALL_CHECK_INTERVAL
             await asyncio.sleep(interval)
             await self._check_firewall()
 
@@ -626,14 +642,24 @@ class _Daemon:
                 if problem not in known:
                     self.agent.emit_event("weak", "cdi", problem)
 
-    def _build_overlay(self) -> OverlayNetwork:
-        """Return the component that handles traffic to and from other devices."""
-        return OverlayNetwork(
+    def _connect_network(self) -> NetworkMonitor:
+        """Set up the traffic to and from other devices, and return the network's monitor."""
+        overlay = OverlayNetwork(
             agent=self.agent,
             mesh=self.failover.mesh,
             port=self.settings.mesh_port,
             slot_owner=self.failover.replica_owner_id,
             wake=self.wakeup.traffic.set,
+        )
+        self.network.set_overlay(overlay)
+        self.runtime.veths.allows_fallback = self.upgrades.allows_network_fallback
+        return NetworkMonitor(
+            agent=self.agent,
+            veths=self.runtime.veths,
+            overlay=overlay,
+            clock=seconds_since_boot,
+            request_refresh=self.wakeup.traffic.set,
+            request_replan=self.wakeup.request_replan,
         )
 
     def _build_call_server(self) -> RemoteCallServer:

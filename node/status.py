@@ -20,7 +20,7 @@ from node.device import journal
 
 STATUS_FILE = "status.json"
 MAX_STATUS_FILE_BYTES = 4 * MIB
-EVENTS_FILE = "events.jsonl"
+EVENTS_FILE = journal.EVENTS_FILE
 
 
 def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:

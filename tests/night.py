@@ -159,6 +159,9 @@ PARTS = {
             "discovery"
         ),
     ),
+    "network-faults": Part(
+        10, "broken network programs, in an upgrade and outside one", integration("network_faults")
+    ),
     "connections": Part(
         8,
         "connections through link breaks, daemon restarts and power cuts",

@@ -70,6 +70,8 @@ class Agent:
     """Other devices' reports that open this device's wave of an upgrade, or justify a revert."""
     paused_until: dict[str, float] = field(default_factory=dict)
     """Replica ID → when its last pause for a snapshot ended, in seconds since boot."""
+    on_wrong_network: frozenset[str] = frozenset()
+    """The IDs of containers on Podman's network that are to be recreated on Tutti's."""
     _awaiting_dependencies: AssignedReplicas = field(default_factory=dict)
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None

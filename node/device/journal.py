@@ -2,8 +2,7 @@
 
 It is one JSON Lines file, compacted to half its size when full. That limits flash wear,
 and a device that is offline for a year keeps its newest thousand events. ``sent`` marks
-how far the hub has received it. Events are not fsynced, because no decision depends on
-them.
+how far the hub has received it. Events are not fsynced, so a power cut may lose the newest.
 """
 
 from collections import deque
@@ -20,6 +19,7 @@ from edge.errors import StoreError
 from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails, rate_limit_group
 from edge.units import MIB
 
+EVENTS_FILE = "events.jsonl"
 MAX_EVENTS = 1_000
 """The number of events kept in the log; at about 150 bytes each it stays under 200 KiB."""
 MAX_EVENT_TEXT_LENGTH = 1_000
@@ -144,13 +144,19 @@ def load(path: Path) -> Journal:
         with suppress(OSError), path.open("ab") as file:
             file.write(b"\n")  # or the next line is lost with the torn one
     lines = content.splitlines()
+    events = parse_events(lines)
+    sent = files.read(path.with_suffix(".sent"), at_most=32) or b""
+    number = int(sent) if sent.isdigit() else 0
+    return Journal(path=path, events=events, sent=number, lines=len(lines), saved_cursor=number)
+
+
+def parse_events(lines: list[bytes]) -> deque[Event]:
+    """Return the newest events in the lines of an event log."""
     events = deque[Event](maxlen=MAX_EVENTS)
     for line in lines:
         with suppress(msgspec.MsgspecError):
             events.append(msgspec.json.decode(line, type=Event))
-    sent = files.read(path.with_suffix(".sent"), at_most=32) or b""
-    number = int(sent) if sent.isdigit() else 0
-    return Journal(path=path, events=events, sent=number, lines=len(lines), saved_cursor=number)
+    return events
 
 
 def _line(event: Event) -> bytes:

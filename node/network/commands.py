@@ -37,4 +37,5 @@ def run_checked(program: str, *args: str, text: str = "", timeout: float = TIMEO
     result = run(program, *args, text=text, timeout=timeout)
     if result.returncode:
         stderr = result.stderr.decode(errors="replace").strip()[:MAX_ERROR_CHARS]
-        raise RuntimeFailure(f"{program} {args[0]} failed: {stderr}")
+        reason = stderr or f"exit code {result.returncode}"
+        raise RuntimeFailure(f"{program} {args[0]} failed: {reason}")

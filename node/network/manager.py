@@ -38,6 +38,8 @@ from node.network.overlay import OverlayNetwork
 
 NFTABLES_RETRY_DELAY = 5.0
 """Seconds before nftables is tried again after a failure."""
+SETUP_RETRY_DELAY = 15.0
+"""Seconds between attempts to create the table on a device that has started without it."""
 PORT_FREE_TIMEOUT, PORT_POLL_INTERVAL = 2.0, 0.1
 """Seconds to wait for a port to become free, and between checks."""
 DRAIN_DELAY = 0.2
@@ -91,6 +93,8 @@ class NetworkManager:
         self._function_ports: tuple[FunctionPort, ...] = ()
         self._internal: frozenset[tuple[str, str]] = frozenset()
         self._warning = ""
+        self._hooks = Path(oci_hook.HOOKS_DIR)
+        self._setup_error = ""
         self._lock = asyncio.Lock()
         self._table_lock = asyncio.Lock()
         """Held only while the table is written, so a restore never waits for DNS or tunnels."""
@@ -108,6 +112,7 @@ class NetworkManager:
         the containers are known, so they keep serving. Without a table, containers use Podman's own
         network.
         """
+        self._hooks = hooks
         hook_file = hooks / oci_hook.HOOK_FILE_NAME
         try:
             if not hook_file.exists():
@@ -116,7 +121,10 @@ class NetworkManager:
         except EdgeError as error:
             problem = f"DNS for containers is unavailable: {error}"
             text = f"{problem}; run `edge-node install` again"
-            self._agent.emit_event("weak", "network", text)
+            if text != self._setup_error:
+                self._agent.emit_event("weak", "network", text)
+            self._setup_error = text
+            self._report_nftables_problem(error)
             if self._overlay is not None:
                 self._overlay.withdraw_old_announcements()
             return
@@ -125,6 +133,11 @@ class NetworkManager:
         if self._firewall.monitor is not None:
             asyncio.get_running_loop().add_reader(self._firewall.monitor, self._on_nftables_change)
         link_monitor.watch_interface_deletions(self._wake.set)
+
+    def _report_nftables_problem(self, error: Exception) -> None:
+        summary = f"cannot set up service names, published ports and network policy: {error}"
+        advice = f"on {self._agent.device.name}: repair nftables, and run `edge-node install` again"
+        self._agent.problems.report("nftables", summary, advice)
 
     def set_overlay(self, site: OverlayNetwork) -> None:
         """Start exchanging replica addresses with the other devices."""
@@ -196,8 +209,10 @@ class NetworkManager:
 
     async def run(self) -> None:
         """Apply container changes to nftables and DNS as they happen, until cancelled."""
-        if self._veths.is_ready:
-            await asyncio.gather(self._apply_changes(), self._restore_after_flushes())
+        while not self._veths.is_ready:
+            await asyncio.sleep(SETUP_RETRY_DELAY)
+            await self.create_nftables_table(self._hooks)
+        await asyncio.gather(self._apply_changes(), self._restore_after_flushes())
 
     async def _apply_changes(self) -> None:
         while True:
@@ -221,6 +236,12 @@ class NetworkManager:
         if warning and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]:
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
+        if warning:
+            summary = "the kernel's conntrack table is full, so new connections are dropped"
+            advice = f"on {self._agent.device.name}: raise net.netfilter.nf_conntrack_max"
+            self._agent.problems.report("conntrack-full", summary, advice)
+        else:
+            self._agent.problems.resolve("conntrack-full")
 
     def _on_nftables_change(self) -> None:
         self._firewall.discard_events()
@@ -271,7 +292,13 @@ class NetworkManager:
         is_starting = self._overlay is not None and self._overlay.is_starting
         state = await self.dns.sync_servers(state, lan, is_starting=is_starting)
         async with self._table_lock:
-            await self._write_table(state)
+            try:
+                await self._write_table(state)
+            except EdgeError as error:
+                self._report_nftables_problem(error)
+                raise
+        if self._veths.is_ready:
+            self._agent.problems.resolve("nftables")
         await self.dns.stop_drained_servers()
         self._schedule_recheck()
         await self.dns.write_etc_files(state, is_fresh=is_fresh)

@@ -69,7 +69,10 @@ class OverlayNetwork:
         self._slot_owner = slot_owner
         identity = agent.device.identity
         key = identity.wireguard
-        self._tunnel = WireGuardInterface(identity.device, key, port + TUNNEL_PORT_OFFSET)
+        self.tunnel_port = port + TUNNEL_PORT_OFFSET
+        self._tunnel = WireGuardInterface(identity.device, key, self.tunnel_port)
+        self._is_connected = False
+        """Whether the tunnels are needed, and configured."""
         self._announced: dict[str, bytes] | None = None
         self._started_at = seconds_since_boot()
         self._has_all_remotes = False
@@ -112,15 +115,19 @@ class OverlayNetwork:
         has_calls = is_called or any(state.allowed.values())
         is_alone = len(numbers) == 1 and not routes.peers
         if not number or is_alone or not (has_calls or routes.remote_services):
+            self._is_connected = False
+            self._report_problem("")
             return state
         remote_peers = [replace(e, address=self._relay.address(e.address)) for e in routes.peers]
         links = (*peers.tunnel_peers(ledger, numbers, view, routes.routed_services), *remote_peers)
         try:
             await self._connect_tunnels(number, links)
         except EdgeError as error:
-            self._warn_once(str(error))
+            self._is_connected = False
+            self._report_problem(str(error))
             return state
-        self._warn_once(wireguard.enable_forwarding())
+        self._is_connected = True
+        self._report_problem(wireguard.enable_forwarding())
         view = self._mesh.view  # the owners are read now, so the gossip must not be older
         remotes = peers.remote_replicas(numbers, view, self._slot_owner)
         self._has_all_remotes |= peers.has_heard_from_all(view, view.at - self._started_at)
@@ -157,6 +164,15 @@ class OverlayNetwork:
                     outdated.append(peer.device)
         if outdated:
             await asyncio.to_thread(self._tunnel.reset_peers, outdated)
+
+    def probe_addresses(self) -> tuple[str, tuple[str, ...]]:
+        """Return this device's overlay address, and those of peers of which one must answer."""
+        ledger = self._agent.ledger
+        numbers = peers.device_subnet_numbers(ledger.plan)
+        if not self._is_connected or ledger.me not in numbers:
+            return "", ()
+        source = f"{peers.subnet_prefix(numbers[ledger.me])}1"
+        return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
     def lan_dns_records(self) -> peers.LanDnsRecords | None:
         """Return the DNS records for the LAN, or None if site DNS is off."""
@@ -259,10 +275,16 @@ class OverlayNetwork:
             self._mesh.withdraw_deferred()
         self._announced = announcements
 
-    def _warn_once(self, problem: str) -> None:
+    def _report_problem(self, problem: str) -> None:
         if problem and problem != self._problem:
             self._agent.emit_event("weak", "network", problem)
         self._problem = problem
+        if problem:
+            summary = f"services on other devices are unreachable: {problem}"
+            advice = f"repair WireGuard and IP forwarding on {self._agent.device.name}"
+            self._agent.problems.report("wireguard", summary, advice)
+        else:
+            self._agent.problems.resolve("wireguard")
 
 
 def replica_announcements(state: NetworkState) -> dict[str, bytes]:

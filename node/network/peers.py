@@ -48,6 +48,7 @@ MAX_REPLICA_ENDPOINTS = 8
 """The most container addresses gossiped per replica. More than two occur only in slow stops."""
 DEVICE_IP_OCTET = b"\1"
 """The last octet of a device's own overlay address, which is never given to a container."""
+PROBED_TUNNELS_MAX = 3
 ONLINE_MEMBER_STATES = frozenset({"alive", "suspect"})
 
 
@@ -171,6 +172,24 @@ def tunnel_peers(
             )
         )
     return tuple(peers)
+
+
+def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[str, ...]:
+    """Return the overlay addresses of a few online peers, or none if no peer has to answer.
+
+    A peer is certain to have a tunnel only if it announces a replica.
+    """
+    direct = (e for e in view.peers.values() if (e.state, e.path) == ("alive", "direct"))
+    online = sorted(each.device for each in direct if each.device in numbers)
+    serving = [
+        device
+        for device in online
+        if any(key.startswith(PROCESS_GOSSIP_PREFIX) for key in view.gossip.get(device, {}))
+    ]
+    if not serving:
+        return ()
+    devices = list(dict.fromkeys([*serving, *online]))[:PROBED_TUNNELS_MAX]
+    return tuple(f"{subnet_prefix(numbers[each])}1" for each in devices)
 
 
 def remote_replicas(

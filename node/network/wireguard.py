@@ -4,6 +4,7 @@ It is created only when a local container needs another device. Keys and subnet 
 come from signed documents, so a compromised hub cannot divert traffic.
 """
 
+import asyncio
 import base64
 import os
 from collections.abc import Collection, Iterable
@@ -35,6 +36,7 @@ WG_DUMP_FIELD_COUNT = 7
 SESSION_LIFETIME = 180
 """Seconds after a handshake at which WireGuard stops using its keys."""
 DISCARD_PORT = 9
+PROBE_TIMEOUT = 3.0  # seconds
 
 
 def enable_forwarding(sysctl: Path = IP_FORWARD_SYSCTL) -> str:
@@ -50,6 +52,19 @@ def enable_forwarding(sysctl: Path = IP_FORWARD_SYSCTL) -> str:
         problem = f"cannot forward connections to other devices: {error.strerror}"
         return f"{problem}; run `sysctl net.ipv4.ip_forward=1` on this device"
     return ""
+
+
+async def probe(source: str, target: str) -> bool:
+    """Return whether a device answers at its overlay address, where it refuses all connections."""
+    try:
+        with socket(AF_INET) as sock:
+            sock.settimeout(0)
+            sock.bind((source, 0))  # fails without the interface, so nothing leaves by the LAN
+            async with asyncio.timeout(PROBE_TIMEOUT):
+                await asyncio.get_running_loop().sock_connect(sock, (target, DISCARD_PORT))
+    except OSError as error:
+        return isinstance(error, ConnectionRefusedError)
+    return True
 
 
 class TunnelStats(Struct, frozen=True, kw_only=True):

@@ -58,9 +58,7 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
 def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     """Build the reconciler without starting it."""
     agent, runtime, settings = deps.agent, deps.runtime, deps.settings
-    vault = Vault(settings.run / "secrets")
-    if warning := vault.ensure_tmpfs():
-        agent.emit_event("weak", "vault", warning)
+    vault = _open_vault(agent, settings)
     puller = ImagePuller(
         runtime=runtime,
         proxy=RegistryProxyProcess(linger=LINGER),
@@ -144,3 +142,13 @@ def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
     )
     runs.prune(agent.active_deployments())
     return runs
+
+
+def _open_vault(agent: Agent, settings: Settings) -> Vault:
+    vault = Vault(settings.run / "secrets")
+    if warning := vault.ensure_tmpfs():
+        agent.emit_event("weak", "vault", warning)
+        summary, _, advice = warning.partition(": ")
+        advice = f"on {agent.device.name}: {advice}, and restart edge-node"
+        agent.problems.report("secrets-swap", summary, advice, is_limitation=True)
+    return vault

@@ -372,6 +372,7 @@ class Reconciler(Struct, kw_only=True):
             secret_digests=self.vault.digests(),
             verdicts=self.health_checks.health_by_container(),
             unhealthy_reasons=self.health_checks.unhealthy_reasons(),
+            on_wrong_network=self.agent.on_wrong_network,
             storage_violations=self.storage.violations,
             # An observation that began before a chain finished may be out of date.
             busy=self._flight.unsettled_replicas,

@@ -64,6 +64,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """Why each unhealthy container process is unhealthy, by `Container.process_key`."""
     storage_violations: Mapping[str, str] = field(default_factory=dict)
     """Container ID → message, for containers over their storage limit."""
+    on_wrong_network: frozenset[str] = frozenset()
+    """The IDs of containers to replace, although they match their replica."""
     busy: frozenset[str] = frozenset()
     """The keys of the action sequences (`ActionChain`) that are still running."""
     standbys: tuple[Replica, ...] = ()
@@ -333,6 +335,7 @@ class _Planner:
         same_run = (e for e in self.slots.get(replica.slot, []) if e.attempt == replica.attempt)
         # A job run finishes in the revision that it started in.
         fitting = [e for e in same_run if _is_run(e) or (e.spec, e.image_id) == identity]
+        fitting = [each for each in fitting if each.id not in self.observed.on_wrong_network]
         fitting.sort(key=lambda each: (not each.is_running, -each.version, each.name))
         return fitting[0] if fitting else None
 

@@ -29,6 +29,8 @@ class ReplicationProcess:
         self._socket: socket.socket | None = None
         self._children: list[subprocess.Popen[bytes]] = []
         self._jobs = 0
+        self.failure = ""
+        """Why the process did not answer the last job, or "" if it did."""
 
     async def run(
         self,
@@ -46,13 +48,16 @@ class ReplicationProcess:
                 with theirs:
                     self._submit(request, [theirs, connection] if connection else [theirs])
                 on_start(ours)
-                return await self._read_replies(ours, on_pause)
+                result = await self._read_replies(ours, on_pause)
+                self.failure = ""
+                return result
         except OSError as error:
             self._disconnect()
             with suppress(OSError):
                 self._connect()  # a new process resumes what the old one had paused
             name = "edge-replication.service" if self._is_unit else "the replication process"
-            return JobResult(problem=f"{name} failed: {error.strerror or error}")
+            self.failure = f"{name} failed: {error.strerror or error}"
+            return JobResult(problem=self.failure)
         finally:
             self._jobs -= 1
 

@@ -137,14 +137,27 @@ class ReplicationService:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()):
             self._agent.emit_event("failed", "replication", repr(error))
+        if failure := self._process.failure:
+            summary = f"cannot copy, move or snapshot volumes: {failure}"
+            advice = f"edgectl logs --system {self._agent.device.name}"
+            self._agent.problems.report("replication-process", summary, advice)
+        else:
+            self._agent.problems.resolve("replication-process")
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._idle_timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT, self._stop_if_unused)
 
     def _stop_if_unused(self) -> None:
         has_role = any(e.settings and e.record for e in self.coordinator.inputs.values())
-        if not (has_role or self.points.has_points):
+        if self._process.failure:
+            self.spawn(self._retry_process())
+        elif not (has_role or self.points.has_points):
             self._process.stop_if_idle()
+
+    async def _retry_process(self) -> None:
+        """Run a job, so that the reported problem ends even if no other job follows."""
+        with suppress(EdgeError):
+            await self.require(jobs.POINTS_FOLDER, jobs.PointsJob())
 
     async def _admit(self, connection: socket.socket) -> None:
         """Read a neighbour's offer, and start a `ReceiveOrder` or refuse it."""

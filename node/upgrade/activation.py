@@ -56,6 +56,10 @@ class UpgradeActivator(Struct):
             if self.status != before:
                 self.context.on_status_change()
 
+    def allows_network_fallback(self) -> bool:
+        """Return whether a new container may use Podman's network."""
+        return self._service is None or self._service.allows_network_fallback()
+
     def is_updater_busy(self) -> bool:
         """Return whether the updater works on a request of the upgrade service."""
         return self._service is not None and self._service.is_updater_busy

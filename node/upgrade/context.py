@@ -1,6 +1,6 @@
 """What the upgrade service needs from the daemon."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Protocol
 
 from msgspec import Struct
@@ -31,6 +31,8 @@ class UpgradeContext(Struct, frozen=True, kw_only=True):
     hub: HubConnection
     downtime: Callable[[], DowntimeCoordinator]
     downloader: Callable[[], Downloader]
+    test_system: Callable[[Collection[str] | None], Awaitable[dict[str, str]]]
+    """Runs `node.upgrade.system_tests.run_tests`."""
     statuses: Callable[[], tuple[ReplicaStatus, ...]]
     neighbours: Callable[[], int]
     """Returns how many neighbours are alive."""

@@ -5,7 +5,7 @@ from typing import get_args
 from msgspec import Struct
 from msgspec.structs import replace
 
-from node.upgrade.messages import Health, Record
+from node.upgrade.messages import NETWORK_KINDS, Health, Record
 
 HEALTH_MAX_AGE = 30.0
 """Seconds after which a health snapshot shows that the daemon hangs or has exited."""
@@ -30,7 +30,20 @@ def find_regression(baseline: Health, health: Health | None, now: float) -> Regr
         return Regression(health.problem)
     if baseline.is_hub_proxy and not health.is_hub_proxy:
         return Regression("edge-node does not accept the connections of its neighbours")
-    return _network_regression(baseline, health) or _replica_regression(baseline, health)
+    return (
+        _capability_regression(baseline, health)
+        or _network_regression(baseline, health)
+        or _replica_regression(baseline, health)
+    )
+
+
+def _capability_regression(baseline: Health, health: Health) -> Regression | None:
+    """Without faults in the baseline, the daemon compares them itself, and sets ``problem``."""
+    if baseline.faults is None or health.faults is None:
+        return None
+    lost = health.faults.keys() - baseline.faults.keys()
+    kind = min(lost - NETWORK_KINDS or lost, default="")
+    return Regression(health.faults[kind], is_local=kind not in NETWORK_KINDS) if kind else None
 
 
 def _network_regression(baseline: Health, health: Health) -> Regression | None:

@@ -11,6 +11,8 @@ from edge.documents.upgrades import Release
 
 Phase = Literal["idle", "staged", "trial", "control", "committed", "failed"]
 """``control`` follows a rollback whose cause may lie outside the device, such as a hub outage."""
+NETWORK_KINDS = frozenset({"tunnel-traffic"})
+"""The kinds of fault whose cause may be a neighbour or the LAN."""
 
 
 class Health(Struct, frozen=True, kw_only=True):
@@ -31,6 +33,8 @@ class Health(Struct, frozen=True, kw_only=True):
     """Why it cannot run containers or use its state folder; "" if it can."""
     can_download: bool = False
     """Whether it has downloaded a part of a release since it started."""
+    faults: dict[str, str] | None = None
+    """Kind → summary of each capability that it lacks. None if Tutti 0.3.0 wrote the file."""
 
 
 class Request(Struct, frozen=True, kw_only=True):

@@ -18,7 +18,7 @@ from edge.names import Slot
 from edge.trust import authority
 from edge.upgrades import deadlines, releases
 from edge.upgrades.states import UpgradeState
-from node.upgrade import decisions, events, local_blobs
+from node.upgrade import capabilities, decisions, events, local_blobs
 from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
 from node.upgrade.messages import Health, Record, Request
@@ -48,6 +48,11 @@ class UpgradeService:
         self._blocker, self._error = "", ""
         self._retry_at, self._retry_delay = 0.0, RETRY_MIN
         self._is_switching, self._is_asking, self._can_download = False, False, False
+        self._failed_tests: dict[str, str] | None = None
+        """The result of the system tests; None before they have run."""
+        self._logged_faults = capabilities.logged_faults_before_trial(
+            list(context.agent.journal.events)
+        )
         self._is_down = record.phase == "staged"  # the last process may have begun a downtime
         self._follow_trial()
         inputs = self._inputs()
@@ -57,6 +62,13 @@ class UpgradeService:
     def is_updater_busy(self) -> bool:
         """Return whether the updater works on a request. It handles only one at a time."""
         return self._is_asking
+
+    def allows_network_fallback(self) -> bool:
+        """Return False if this release needs the fallback and its predecessor did not.
+
+        A container on Podman's network would still be there after the rollback.
+        """
+        return capabilities.FALLBACK_KINDS.isdisjoint(self._lost_capabilities())
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -158,6 +170,7 @@ class UpgradeService:
     async def _activate(self, upgrade: Upgrade, step: Step) -> None:
         context = self._context
         await self._check_download()  # or the trial would be bound to fail
+        self._failed_tests = await context.test_system(None)
         baseline, self._is_down = self._health(), True
         seconds = deadlines.max_downtime(upgrade.rollout.progress_deadline, reboots=self._reboots)
         self._blocker = await context.downtime().begin(reboots=self._reboots, seconds=seconds)
@@ -207,14 +220,39 @@ class UpgradeService:
         context.hub.prefers_direct = is_checked and record.baseline.hub == "direct"
 
     def _write_health(self, tasks: asyncio.TaskGroup) -> None:
-        if not self._can_download and self._task is None:
-            self._task = tasks.create_task(self._try_download())
+        if self._task is None and (self._tests_to_repeat() or not self._can_download):
+            self._task = tasks.create_task(self._run_checks())
         with suppress(StoreError):  # the updater takes a missing snapshot for a failure
             self._context.exchange.write_health(self._health())
 
-    async def _try_download(self) -> None:
-        with suppress(EdgeError, OSError):
-            await self._check_download()
+    async def _run_checks(self) -> None:
+        """Test the system first, so that the gate cannot pass without the result."""
+        if self._failed_tests is None:
+            self._failed_tests = await self._context.test_system(None)
+        elif names := self._tests_to_repeat():
+            await asyncio.sleep(RETRY_MIN)
+            others = {k: v for k, v in self._failed_tests.items() if k not in names}
+            self._failed_tests = others | await self._context.test_system(names)
+        if not self._can_download:
+            with suppress(EdgeError, OSError):
+                await self._check_download()
+
+    def _tests_to_repeat(self) -> set[str]:
+        return self._lost_capabilities().keys() & (self._failed_tests or ())
+
+    def _faults(self) -> dict[str, str]:
+        agent = self._context.agent
+        faults = capabilities.current_faults(agent.problems.current(), agent.facts)
+        return faults | (self._failed_tests or {})
+
+    def _lost_capabilities(self) -> dict[str, str]:
+        """Return the faults that the release on trial has, and its predecessor did not have."""
+        record, faults = self._record, self._faults()
+        if record.phase != "trial" and not (record.candidate and decisions.is_rolling_back(record)):
+            return {}
+        if record.baseline.faults is None:
+            return capabilities.lost_without_baseline(faults, self._logged_faults, record.system)
+        return {k: v for k, v in faults.items() if k not in record.baseline.faults}
 
     async def _check_download(self) -> None:
         upgrade, record = self._context.agent.ledger.upgrade, self._record
@@ -232,6 +270,8 @@ class UpgradeService:
         places = agent.ledger.assignment.replicas if agent.ledger.assignment else ()
         known = {each.slot for each in agent.replicas()} | agent.site_decision.ownership.others
         replicas |= {(Slot(e.slot), e.version): False for e in places if e.slot not in known}
+        # The updater of 0.3.0 knows only ``problem``, and any other would lack a baseline.
+        lost = self._lost_capabilities() if self._record.baseline.faults is None else {}
         return Health(
             pid=os.getpid(),
             written_at=context.clock(),
@@ -239,7 +279,8 @@ class UpgradeService:
             neighbours=context.neighbours(),
             is_hub_proxy=context.is_hub_proxy(),
             replicas={f"{slot} revision {number}": ok for (slot, number), ok in replicas.items()},
-            problem=agent.facts.trouble,
+            problem=agent.facts.trouble or "; ".join(lost.values()),
+            faults=self._faults(),
             can_download=self._can_download,
         )
 

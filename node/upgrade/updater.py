@@ -15,11 +15,11 @@ from edge.documents.upgrades import Release, Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError, TrustError
 from edge.upgrades import releases
 from node.device.device import STATE_FORMAT_VERSION
-from node.upgrade import health_gate
+from node.upgrade import capabilities, health_gate
 from node.upgrade.exchange import Exchange
 from node.upgrade.health_gate import BakeTimer, Regression
 from node.upgrade.installer import Installer
-from node.upgrade.messages import Record, Request
+from node.upgrade.messages import Health, Record, Request
 
 POLL_INTERVAL = 2.0
 CONTROL_TIMEOUT = 120.0
@@ -170,7 +170,7 @@ class Updater(Struct, kw_only=True):
         ends_at = record.deadline + (0.0 if self.installer.reboots else self.clock())
         problem = Regression(f"edge-node did not stay up for {record.healthy_for:g} s")
         while True:
-            health, now = self.exchange.read_health(), self.clock()
+            health, now = self._read_trial_health(), self.clock()
             regression = health_gate.find_regression(record.baseline, health, now)
             is_old = health is not None and health.pid == record.baseline.pid
             is_new = self.installer.reboots or not is_old
@@ -184,6 +184,13 @@ class Updater(Struct, kw_only=True):
                 limit = f"progress_deadline ({record.deadline:g} s) has passed"
                 return replace(problem, text=f"{problem.text}, and {limit}")
             self._poll()
+
+    def _read_trial_health(self) -> Health | None:
+        """Return the daemon's health. Tutti 0.3.0 has its faults only in the event log."""
+        health = self.exchange.read_health()
+        if health is None or health.faults is not None:
+            return health
+        return replace(health, faults=capabilities.logged_faults(self.exchange.read_events()))
 
     def _run_control(self) -> None:
         """Check whether the old release has the problem for which the new one was rolled back."""

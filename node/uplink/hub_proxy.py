@@ -22,6 +22,7 @@ from node.uplink import https, hub_connection
 MAX_CONNECTIONS = 128
 """The most proxied connections: two per neighbour, if only this device has an uplink."""
 CONNECT_TIMEOUT = 5.0  # seconds
+LISTEN_RETRY_DELAY = 10.0  # seconds
 CHUNK_BYTES = 64 * 1024  # bytes
 FIRST_BYTES_TIMEOUT = 10.0  # seconds
 TLS_FIRST_BYTE = b"\x16"
@@ -39,17 +40,29 @@ class HubProxy(Struct, kw_only=True):
     _connections: int = 0
 
     async def run(self) -> None:
-        """Serve until cancelled; if a port is in use, log a warning and stop."""
-        try:
-            hub = await self._listen(_hub, self.port)
-            broker = await self._listen(_broker, self.port + 1)
-        except OSError as error:
-            problem = f"cannot start the hub proxy for neighbouring devices: {error}"
-            self.agent.emit_event("weak", "network", problem)
-            return
-        self.is_listening = True
-        async with hub, broker:
-            await asyncio.Event().wait()
+        """Serve until cancelled; while a port is in use, report that and keep trying."""
+        has_failed = False
+        while True:
+            try:
+                async with (
+                    await self._listen(_hub, self.port),
+                    await self._listen(_broker, self.port + 1),
+                ):
+                    self.is_listening = True
+                    if has_failed:
+                        self.agent.problems.resolve("hub-proxy")
+                    await asyncio.Event().wait()
+            except OSError as error:
+                if not has_failed:
+                    self._report_problem(error)
+                has_failed = True
+            await asyncio.sleep(LISTEN_RETRY_DELAY)
+
+    def _report_problem(self, error: OSError) -> None:
+        summary = f"cannot start the hub proxy, share images or receive volume copies: {error}"
+        advice = f"on {self.agent.device.name}: free TCP ports {self.port} and {self.port + 1}"
+        self.agent.emit_event("weak", "network", summary)
+        self.agent.problems.report("hub-proxy", summary, advice)
 
     async def _listen(self, target: UpstreamResolver, port: int) -> asyncio.Server:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -40,6 +40,7 @@ class UpgradingDevice:
     download_seconds: float = 0.0
     download_error: str = ""
     check_error: str = ""
+    failed_tests: dict[str, str] = field(default_factory=dict)
     blocker: str = ""
     refusal: str = ""
     updater_error: str = ""
@@ -64,6 +65,7 @@ class UpgradingDevice:
                 hub=self.hub,
                 downtime=lambda: self,
                 downloader=lambda: self,
+                test_system=lambda _: asyncio.sleep(0, dict(self.failed_tests)),
                 statuses=lambda: self.statuses,
                 neighbours=int,
                 is_hub_proxy=lambda: True,

@@ -4,7 +4,7 @@ A container keeps its address for its lifetime. The files are on disk, not in /r
 that they can still be mounted after a power cut.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,6 +23,8 @@ class VethManager:
         self.is_ready = False
         self.is_blocked = False
         """Whether another firewall drops the traffic of the veth pairs."""
+        self.allows_fallback: Callable[[], bool] = lambda: True
+        """Returns whether a new container may use Podman's network instead."""
         self._addresses = AddressAllocator()
         self._is_swept = False
 
@@ -52,6 +54,9 @@ class VethManager:
         if not is_usable and replica.workload.internal:  # Podman's network would let it out
             problem = f"cannot isolate {replica.slot}: this device does not use Tutti's network"
             raise ConfigError(f"{problem}; see `edgectl doctor`, or remove `internal`")
+        if not (is_usable or replica.workload.network == "none" or self.allows_fallback()):
+            problem = "the release on trial has broken Tutti's network"
+            raise ConfigError(f"cannot create {replica.slot} until the rollback: {problem}")
         if not is_usable or replica.workload.network == "none":
             return None
         folder = self.folder / name

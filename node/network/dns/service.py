@@ -75,6 +75,7 @@ class DnsService:
             self.lan_status = status
             self.on_lan_status()
         self._warn_about_servers(has_clients=bool(configs))
+        self._report_missing_servers({*configs.values(), lan_args} - {(), *ports})
         dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
         return replace(
             state,
@@ -123,6 +124,17 @@ class DnsService:
         if problem and problem != self._problem:
             self._agent.emit_event("weak", "network", problem)
         self._problem = problem
+
+    def _report_missing_servers(self, missing: set[DnsmasqArgs]) -> None:
+        """Report a problem. It is only a limitation if the optional dnsmasq is not installed."""
+        if not missing:
+            self._agent.problems.resolve("dns")
+            return
+        failure = self._pool.failures.get(min(missing))
+        cause = f"dnsmasq does not start ({failure})" if failure else "dnsmasq is not installed"
+        summary = f"service names resolve only through /etc/hosts: {cause}"
+        advice = f"on {self._agent.device.name}: apt install --reinstall dnsmasq-base"
+        self._agent.problems.report("dns", summary, advice, is_limitation=not failure)
 
     async def write_etc_files(self, state: NetworkState, *, is_fresh: bool) -> None:
         """Update the containers' files after `sync_servers`; raises `OSError`.

@@ -1,0 +1,90 @@
+"""Reports the network faults that cause no error on this device, and ends the fallback."""
+
+import asyncio
+from collections.abc import Callable
+
+from msgspec import Struct
+
+from node.containers.network.veth_manager import VethManager
+from node.desired.agent import Agent
+from node.network import fallback, wireguard
+from node.network.overlay import OverlayNetwork
+
+CHECK_INTERVAL = 10.0
+TUNNEL_PROBE_INTERVAL = 60.0
+"""Seconds between probes while a tunnel answers."""
+TUNNEL_FAILURES_MIN = 3
+"""Failed checks in a row that make a problem. A restarted peer needs up to 15 s for a handshake."""
+RETRIED_KINDS = frozenset({"dns", "wireguard", "conntrack-full"})
+"""Problems that the network manager's next refresh may resolve."""
+
+
+class NetworkMonitor(Struct, kw_only=True):
+    """Checks the containers' networks and the tunnels periodically."""
+
+    agent: Agent
+    veths: VethManager
+    overlay: OverlayNetwork
+    clock: Callable[[], float]
+    request_refresh: Callable[[], None]
+    request_replan: Callable[[], None]
+    _probe_at: float = 0.0
+    _tunnel_failures: int = 0
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        while True:
+            # Aligned with the daemon's other periodic tasks, so the device wakes up once.
+            await asyncio.sleep(CHECK_INTERVAL - self.clock() % CHECK_INTERVAL)
+            self._check_containers()
+            if self.clock() >= self._probe_at:
+                await self._check_tunnels()
+            if any(each.kind in RETRIED_KINDS for each in self.agent.problems.current()):
+                self.request_refresh()
+
+    def _check_containers(self) -> None:
+        """Report containers on Podman's network, and replace those that do not work there."""
+        agent = self.agent
+        containers = fallback.find_fallback_containers(agent.observed.containers, agent.replicas())
+        broken = [
+            e for e in containers if fallback.needs_service_names(e, agent.ledger.deployments)
+        ]
+        has_table = all(each.kind != "nftables" for each in agent.problems.current())
+        is_repaired = has_table and self.veths.is_ready and not self.veths.is_blocked
+        self._recreate({each.id: each.slot for each in broken if is_repaired})
+        if not containers:
+            agent.problems.resolve("podman-network")
+            return
+        slots = sorted({each.slot for each in containers})
+        summary = f"on Podman's network, without service names or policy: {', '.join(slots)}"
+        advice = "repair the device's nftables or firewall; see `edgectl doctor`"
+        if is_repaired:
+            advice = f"edgectl restart --recreate {slots[0]}"
+        is_limitation = is_repaired and not broken
+        agent.problems.report("podman-network", summary, advice, is_limitation=is_limitation)
+
+    def _recreate(self, slots_by_id: dict[str, str]) -> None:
+        for container in sorted(slots_by_id.keys() - self.agent.on_wrong_network):
+            action = f"recreating {slots_by_id[container]} on Tutti's network"
+            text = f"{action}; files outside its volumes are discarded"
+            self.agent.emit_event("damaged", "network", text)
+            self.request_replan()
+        self.agent.on_wrong_network = frozenset(slots_by_id)
+
+    async def _check_tunnels(self) -> None:
+        source, targets = self.overlay.probe_addresses()
+        for target in targets:
+            if await wireguard.probe(source, target):
+                self._probe_at = self.clock() + TUNNEL_PROBE_INTERVAL
+                self._tunnel_failures = 0
+                break
+        else:
+            self._tunnel_failures = self._tunnel_failures + 1 if targets else 0
+        if self._tunnel_failures < TUNNEL_FAILURES_MIN:
+            self.agent.problems.resolve("tunnel-traffic")
+            return
+        self.agent.problems.report(
+            "tunnel-traffic",
+            "its neighbours are online, but do not answer through the WireGuard tunnels",
+            f"allow UDP port {self.overlay.tunnel_port} between the devices of the site",
+        )

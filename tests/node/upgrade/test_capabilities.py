@@ -1,0 +1,82 @@
+"""A release that loses nftables, DNS, tunnels or replication fails the health gate."""
+
+import pytest
+from msgspec.structs import replace
+
+from node.device.journal import Event
+from node.upgrade import capabilities, health_gate
+from node.upgrade.health_gate import Regression
+from tests.node.upgrade.test_service import start_trial
+from tests.support import upgrading_device
+from tests.support.upgrading_device import UpgradingDevice
+
+NO_NFT = "DNS for containers is unavailable: nft -f failed: ; run `edge-node install` again"
+
+
+async def verdict(device: UpgradingDevice) -> Regression | None:
+    await device.wait(16)
+    health = device.exchange.read_health()
+    baseline = device.exchange.read_record().baseline
+    return health_gate.find_regression(baseline, health, health.written_at)
+
+
+@pytest.mark.parametrize("kind", ["nftables", "dns", "wireguard", "replication-process"])
+@pytest.mark.parametrize("was_broken", [False, True])
+def test_only_a_new_fault_fails_the_gate(kind: str, was_broken: bool):
+    async def check(device: UpgradingDevice) -> None:
+        if was_broken:
+            device.agent.problems.report(kind, "old text", "")
+        await start_trial(device)
+        device.start()
+        device.agent.problems.report(kind, "broken", "")
+        assert await verdict(device) == (None if was_broken else Regression("broken"))
+
+    upgrading_device.run(check)
+
+
+@upgrading_device.scenario
+async def test_a_silent_tunnel_may_be_the_fault_of_a_neighbour(device: UpgradingDevice):
+    await start_trial(device)
+    device.agent.problems.report("tunnel-traffic", "silent", "")
+    assert not (await verdict(device)).is_local
+
+
+@upgrading_device.scenario
+async def test_an_unused_program_is_tested_until_it_works(device: UpgradingDevice):
+    await start_trial(device)
+    device.failed_tests = {"wireguard-test": "no wg"}
+    device.start()
+    assert await verdict(device) == Regression("no wg")
+    device.failed_tests = {}
+    assert await verdict(device) is None
+
+
+@pytest.mark.parametrize("was_broken", [False, True])
+def test_the_updater_of_0_3_0_gets_a_new_fault_in_a_field_that_it_knows(was_broken: bool):
+    async def check(device: UpgradingDevice) -> None:
+        if was_broken:
+            device.agent.emit_event("weak", "network", NO_NFT)
+        device.agent.emit_event("started", "n1", "edge-node started")
+        await start_trial(device)
+        device.change_record(baseline=replace(device.exchange.read_record().baseline, faults=None))
+        device.start()
+        device.agent.problems.report("nftables", "broken", "")
+        await device.wait(5)
+        assert bool(device.exchange.read_health().problem) != was_broken
+        assert device.activator.allows_network_fallback() == was_broken
+
+    upgrading_device.run(check)
+
+
+def test_the_warnings_of_a_failed_trial_do_not_excuse_the_next_one():
+    kinds = ("upgrading", "weak", "started", "failed", "started", "upgrading", "weak", "started")
+    texts = {"weak": NO_NFT, "failed": "nft -f failed: "}
+    events = [Event(seq=0, at=0, kind=e, subject="network", text=texts.get(e, "")) for e in kinds]
+    assert not capabilities.logged_faults_before_trial(events)
+    assert set(capabilities.logged_faults(events)) == {"nftables"}
+
+
+@pytest.mark.parametrize(("system", "lost"), [("package", set()), ("image", {"dns-test"})])
+def test_without_a_baseline_only_an_image_answers_for_its_programs(system: str, lost: set[str]):
+    faults = {"dns-test": "", "tunnel-traffic": "", "cgroup-memory": ""}
+    assert set(capabilities.lost_without_baseline(faults, {}, system)) == lost
