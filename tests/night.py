@@ -160,7 +160,9 @@ PARTS = {
         ),
     ),
     "network-faults": Part(
-        10, "broken network programs, in an upgrade and outside one", integration("network_faults")
+        15,
+        "broken network programs, and clients during updates",
+        integration("network_faults serving_container"),
     ),
     "connections": Part(
         8,

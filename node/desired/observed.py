@@ -17,6 +17,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     busy: frozenset[str] = frozenset()
     """Replicas whose container action (start, stop …) is running or not yet observed."""
     statuses: tuple[ReplicaStatus, ...] = ()
+    backends: frozenset[str] = frozenset()
+    """The names of the containers that get new connections."""
     failed_runs: Mapping[str, int] = {}
     """Job replica ID → its `JobState.failed`."""
     is_complete: bool = False

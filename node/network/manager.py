@@ -27,7 +27,6 @@ from node.containers.replica import BLUE_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import inherited, link_monitor, nft_table, stale_connections
-from node.network.backends import select_backends
 from node.network.conntrack import ConnectionCleaner
 from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
@@ -354,22 +353,18 @@ class NetworkManager:
             asyncio.get_running_loop().call_later(VETH_RECHECK_DELAY, self._wake.set)
 
     def _snapshot(self, endpoints: Endpoints, allowed: AllowedServices) -> NetworkState:
-        agent, observed = self._agent, self._agent.observed
+        observed = self._agent.observed
         busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
         running = sorted((e.name for e in observed.containers if e.is_running), reverse=True)
         by_name = {each.name: each for each in endpoints}
         started = (by_name[name] for name in running if name in by_name)
-        newer = {each.slot: each for each in agent.replicas()}
-        # After the traffic switch, the old (blue) replica is kept only for rollback.
-        retained = agent.rollouts.bake.state.elders
-        blues = agent.blue_replicas()
-        old = {e.slot: e for e in blues if not retained[e.slot].is_removal_timer_running}
-        healthy = select_backends(observed.containers, observed.statuses, newer, old)
         attached = [
             (e, by_name[e.name]) for e in observed.containers if e.is_running and e.name in by_name
         ]
-        healthy = self._inherited.keep_local_backends(healthy, attached, observed.statuses, allowed)
+        healthy = self._inherited.keep_local_backends(
+            observed.backends, attached, observed.statuses, allowed
+        )
         self._draining &= set(running)
         self._internal = frozenset(filter(self._is_internal, allowed))
         return NetworkState(

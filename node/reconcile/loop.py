@@ -50,6 +50,7 @@ from node.reconcile import (
     start_order,
     storage_limits,
 )
+from node.reconcile.backends import Readiness
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
@@ -101,6 +102,7 @@ class Reconciler(Struct, kw_only=True):
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     """The event that is set when listing Podman's containers fails."""
     _history: RestartHistory = field(default_factory=dict)
+    _readiness: Readiness = field(default_factory=dict)
     _flight: InFlightActions = field(default_factory=InFlightActions)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _snapshot: RuntimeSnapshot = field(default_factory=RuntimeSnapshot)
@@ -141,6 +143,7 @@ class Reconciler(Struct, kw_only=True):
         self.agent.rollouts.remove_expired_old_replicas(self.clock())
         newer, standbys = self.agent.replicas(), self.agent.standby_replicas()
         older = self.agent.blue_replicas()
+        promoted = self.agent.rollouts.promoted_replicas()
         try:
             await self._observe((*older, *newer, *standbys))
         except EdgeError as error:
@@ -163,9 +166,10 @@ class Reconciler(Struct, kw_only=True):
         self.health_checks.sync_probe_tasks(group, replicas, containers, self.host)
         retryable = {f"{planner.PULL_KEY_PREFIX}{e}" for e in self.puller.pop_retryable_images()}
         self._history = {k: v for k, v in self._history.items() if k not in retryable}
-        observed = self._planner_input(standbys)
+        observed = self._planner_input(standbys, promoted)
         plan = planner.plan_container_actions(replicas, observed, self._history, self.host, now)
         self._history = plan.history
+        self._readiness = plan.readiness
         failing = self._evaluate_bake(group, plan, newer, now)
         self._detect_crash_loops(group, plan, newer)
         if self.secrets.advance(newer, observed, plan, self.health_checks.states, now):
@@ -177,7 +181,7 @@ class Reconciler(Struct, kw_only=True):
         self._cancel_unneeded_pulls(plan)
         self._check_failing_images(group, plan, replicas, now)
         self._update_statuses(plan)
-        self._publish_observed()
+        self._publish_observed(plan)
         collect_at = self._collect_image(group, (*replicas, *standbys), observed, now)
         return min(*self._wake_times(plan, now), collect_at)
 
@@ -194,13 +198,14 @@ class Reconciler(Struct, kw_only=True):
             replicas, now.wall, running, has_clock=now.has_clock
         )
 
-    def _publish_observed(self) -> None:
+    def _publish_observed(self, plan: ReconcilePlan) -> None:
         """Publish the observed state, and wake the loops that depend on it."""
         self.agent.observed = ObservedState(
             containers=self._snapshot.containers,
             images=self._snapshot.images,
             busy=self._flight.unsettled_replicas,
             statuses=self.statuses,
+            backends=plan.backends,
             failed_runs=self.runs.failed_runs(),
             is_complete=True,
         )
@@ -365,13 +370,17 @@ class Reconciler(Struct, kw_only=True):
         self._flight.end_container_listing(finished)
         self.exit_watcher.set_watched_pids({e.pid for e in snapshot.containers if e.is_running})
 
-    def _planner_input(self, standbys: tuple[Replica, ...]) -> PlannerInput:
+    def _planner_input(
+        self, standbys: tuple[Replica, ...], promoted: frozenset[str]
+    ) -> PlannerInput:
         return PlannerInput(
             standbys=standbys,
             snapshot=self._snapshot,
             secret_digests=self.vault.digests(),
             verdicts=self.health_checks.health_by_container(),
             unhealthy_reasons=self.health_checks.unhealthy_reasons(),
+            readiness=self._readiness,
+            promoted=promoted,
             on_wrong_network=self.agent.on_wrong_network,
             storage_violations=self.storage.violations,
             # An observation that began before a chain finished may be out of date.

@@ -11,7 +11,7 @@ Invariants, checked by property tests:
 - A replica never runs two containers, except in start-first and blue-green rollouts.
 - A backoff never delays a newer revision.
 
-The only state is `RestartHistory`, which each plan rebuilds without obsolete entries.
+The only state is `RestartHistory` and `Readiness`, which each plan rebuilds without old entries.
 An empty history, as after a daemon restart, is valid: containers are adopted by their
 labels and left alone.
 """
@@ -35,7 +35,8 @@ from node.containers.replica import (
 )
 from node.device import disk_space
 from node.device.disk_space import FreeSpace
-from node.reconcile import backoff, job_step, next_step, standby
+from node.reconcile import backends, backoff, job_step, next_step, standby
+from node.reconcile.backends import Readiness
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.next_step import ReplicaStep, ReplicaStepInput
 from node.runs.job_state import JobState
@@ -64,6 +65,10 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """Why each unhealthy container process is unhealthy, by `Container.process_key`."""
     storage_violations: Mapping[str, str] = field(default_factory=dict)
     """Container ID → message, for containers over their storage limit."""
+    readiness: Readiness = field(default_factory=dict)
+    """The previous plan's `ReconcilePlan.readiness`."""
+    promoted: frozenset[str] = frozenset()
+    """Replicas whose old (blue) side is kept only for a rollback."""
     on_wrong_network: frozenset[str] = frozenset()
     """The IDs of containers to replace, although they match their replica."""
     busy: frozenset[str] = frozenset()
@@ -99,6 +104,9 @@ class ReconcilePlan(Struct, frozen=True, kw_only=True):
     history: RestartHistory
     wake_at: float | None
     """The monotonic time at which to plan again, or None to wait for an event."""
+    backends: frozenset[str] = frozenset()
+    """The names of the containers that get new connections, at most one per replica."""
+    readiness: Readiness = field(default_factory=dict)
 
     @property
     def actions(self) -> tuple[Action, ...]:
@@ -142,7 +150,9 @@ def plan_container_actions(
     is_settled = all(step.state not in TRANSITIONAL_STATES for _, step, _ in steps)
     is_idle = is_idle and is_settled and not any(each.actions for each in entries)
     entries += planner.standby_containers(is_idle=is_idle)
-    return _plan_of(entries, planner.is_busy)
+    readiness = planner.readiness({replica.key: step for replica, step, _ in steps})
+    plan = _plan_of(entries, planner.is_busy)
+    return replace(plan, backends=frozenset(planner.backend_names(readiness)), readiness=readiness)
 
 
 class _Planner:
@@ -204,6 +214,31 @@ class _Planner:
         if replica.is_blue:
             self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
         return step, record
+
+    def readiness(self, steps: Mapping[str, ReplicaStep]) -> Readiness:
+        """Return which running containers can serve, given each replica's step by its key."""
+        running = {e.process_key for e in self.observed.snapshot.containers if e.is_running}
+        readiness = {k: v for k, v in self.observed.readiness.items() if k in running}
+        for key, current in self.current.items():
+            if current and current.is_running:
+                readiness[current.process_key] = backends.is_ready(
+                    self.observed.verdicts.get(current.process_key),
+                    is_healthy=steps[key].is_healthy,
+                    was_ready=readiness.get(current.process_key, False),
+                )
+        return readiness
+
+    def backend_names(self, readiness: Readiness) -> Iterable[str]:
+        """Yield the container that serves each replica. Blue serves until the promotion."""
+        for slot, containers in self.slots.items():
+            backend = self.current.get(f"{slot}{BLUE_KEY_SUFFIX}")
+            if not (backend and backend.is_running) or slot in self.observed.promoted:
+                current = self.current.get(slot)
+                backend = backends.select_backend(
+                    self.greens.get(slot), current, containers, readiness
+                )
+            if backend:
+                yield backend.name
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
         """Plan a pull for each missing image, by image key."""

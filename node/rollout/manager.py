@@ -156,6 +156,11 @@ class RolloutManager(Struct, kw_only=True):
             if (each.deployment, each.version) not in revisions
         )
 
+    def promoted_replicas(self) -> frozenset[str]:
+        """Return the replicas whose traffic has switched, and whose old (blue) side still runs."""
+        blues = self.bake.state.elders
+        return frozenset(slot for slot, each in blues.items() if each.is_removal_timer_running)
+
     def remove_expired_old_replicas(self, now: float) -> None:
         """Remove old blue-green replicas once `keep_for` has passed; ``now`` is CLOCK_BOOTTIME."""
         state = self.bake.state
