@@ -158,6 +158,8 @@ class Membership:
         neighbour = self.neighbours.get(device)
         if neighbour is not None and neighbour.add_unverified_address(address):
             neighbour.retry_handshake(now)
+            if neighbour.is_indirect:
+                return [*self.prober.ping_other_addresses(neighbour)]
         return []
 
     def receive(self, datagram: bytes, source: Address | None, now: float) -> list[MeshIoAction]:
@@ -282,6 +284,10 @@ class Membership:
             return [*opened]
         effects = self._record_contact(opened, now)
         effects += self._handle_body(opened, now)
+        sender = opened.sender
+        is_back = sender.is_indirect and route.via == "direct"
+        if is_back and now - sender.probed_directly_at >= PROBE_INTERVAL:
+            effects += self.prober.probe(sender, route, now)  # its turn may be far off
         for gossip in opened.payload.gossip:
             effects += self._on_gossip(opened.sender, gossip, now)
         return effects
@@ -289,7 +295,7 @@ class Membership:
     def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
         """Record that a member is alive, whatever its datagram contains."""
         sender, payload = received.sender, received.payload
-        before = (sender.state, sender.flags)
+        before = (sender.state, sender.flags, sender.address)
         was_isolated = self._is_isolated(now)
         share_before = None if sender.state == "alive" else self._compare_with_half()
         self._heard_at = now
@@ -304,7 +310,7 @@ class Membership:
         has_grown = share_before is not None and self._compare_with_half() > share_before
         if was_isolated or (has_grown and sender.state == "alive"):
             effects += self._reconnect(now)
-        elif before != (sender.state, sender.flags):
+        elif before != (sender.state, sender.flags, sender.address):
             effects.append(VIEW_CHANGED)
         return effects
 
@@ -337,7 +343,10 @@ class Membership:
                 effects += self._acknowledge(sender, body, route, now)
                 effects += self.prober.probe_if_nearly_due(now)
             case wire.Ack():
+                was_indirect = sender.is_indirect
                 self.prober.record_reply(body.number, sender, now)
+                if sender.is_indirect != was_indirect:
+                    effects.append(VIEW_CHANGED)
                 effects += self._check_digest(sender, body.digest, now)
             case wire.Forward():
                 effects += self._forward(sender, body, route)

@@ -93,6 +93,8 @@ class Neighbour(Struct, kw_only=True):
     suggested_addresses: list[Address] = field(default_factory=list)
     indirect_route: Route | None = None
     """The route (via a peer or the broker) of the neighbour's last reply, unless it was direct."""
+    is_indirect: bool = False
+    """Whether the direct route was stale at the last reply."""
     flags: int = 0
     incarnation: int = 0
     handshake_at: float = 0.0
@@ -195,6 +197,7 @@ class Neighbour(Struct, kw_only=True):
             self.indirect_route = None
         else:
             self.indirect_route = route
+        self.is_indirect = now - self.answered_directly_at > DIRECT_ROUTE_STALE_AFTER
 
     def snapshot(self, heartbeat: bytes) -> Peer:
         """Return an immutable snapshot for the mesh view."""
@@ -209,6 +212,7 @@ class Neighbour(Struct, kw_only=True):
             confirmed_at=self.confirmed_at,
             path=self.path,
             address=self.address,
+            is_indirect=self.is_indirect and self.is_reachable,
             has_hub=self.is_connected_to_hub,
             reason=self.reason,
             round_trip=self.estimate.rtt,

@@ -111,7 +111,14 @@ class Prober(Struct, kw_only=True):
             is_indirect = neighbour.route(now) is neighbour.indirect_route
             if is_indirect and now - neighbour.probed_directly_at >= DIRECT_RETRY_INTERVAL:
                 sent += self.probe(neighbour, neighbour.direct_route, now)
+                sent += self.ping_other_addresses(neighbour)
         return sent
+
+    def ping_other_addresses(self, target: Neighbour) -> list[SendInstruction]:
+        """Look for a peer that may have moved. Any reply sets its address; a miss is no loss."""
+        ping = Ping(0, self.transport.gossip.digest)
+        routes = (Route(via="direct", address=each) for each in target.candidate_addresses[1:])
+        return [sent for route in routes for sent in self.transport.send(target, ping, route, 0)]
 
     def probe_if_nearly_due(self, now: float) -> list[SendInstruction]:
         """Send the next probes now if they are nearly due, to save a wake-up.

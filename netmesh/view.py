@@ -56,6 +56,8 @@ class Peer(Struct, frozen=True, kw_only=True):
     """When a neighbour last confirmed that this ``unknown`` peer is alive."""
     path: PeerRouteKind = ""
     address: Address | None = None
+    is_indirect: bool = False
+    """Whether the peer replies only through a neighbour or the broker, which carry no data."""
     has_hub: bool = False
     """Whether the peer reports that it is connected to the hub."""
     reason: str = ""

@@ -161,8 +161,8 @@ PARTS = {
     ),
     "network-faults": Part(
         15,
-        "broken network programs, and clients during updates",
-        integration("network_faults serving_container"),
+        "broken network programs, clients during updates, and changed addresses",
+        integration("network_faults serving_container address_swap"),
     ),
     "connections": Part(
         8,

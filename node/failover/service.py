@@ -14,6 +14,7 @@ from edge import topics
 from edge.errors import ConfigError
 from edge.names import FleetName, NodeName, Slot
 from edge.upgrades.releases import REBOOTING_FEATURE
+from netmesh import address_gossip
 from netmesh.cipher import PairwiseKeyCipher
 from netmesh.mdns.peers import MdnsSearchSchedule, PeerDiscovery
 from netmesh.mesh import Mesh, MeshCallbacks, MessageBatch, seconds_since_boot
@@ -126,7 +127,11 @@ class FailoverService:
 
     async def run(self, link: HubConnection) -> None:
         """Run failover, peer discovery and the relay of mesh traffic via MQTT, until cancelled."""
+        view_changed = asyncio.Event()
+        self.view_listeners.append(view_changed.set)
+        port = self.settings.mesh_port
         async with asyncio.TaskGroup() as group:
+            group.create_task(address_gossip.exchange_addresses(self.mesh, port, view_changed))
             group.create_task(self.failover_loop.run())
             group.create_task(self.failover_loop.leases.supervise(seconds_since_boot))
             group.create_task(self._drain_outbox(link))
@@ -159,7 +164,7 @@ class FailoverService:
         addresses = (
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
-            if each.has_hub and each.state == "alive" and each.address
+            if each.has_hub and each.state == "alive" and each.address and not each.is_indirect
             if USES_HUB_PROXY_GOSSIP_KEY not in view.gossip.get(device, {})
         )
         return tuple(addresses) or hub_discovery.saved_hub_proxy_address(folder)

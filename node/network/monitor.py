@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from node.containers.network.veth_manager import VethManager
 from node.desired.agent import Agent
@@ -15,6 +15,8 @@ TUNNEL_PROBE_INTERVAL = 60.0
 """Seconds between probes while a tunnel answers."""
 TUNNEL_FAILURES_MIN = 3
 """Failed checks in a row that make a problem. A restarted peer needs up to 15 s for a handshake."""
+INDIRECT_PERIOD_MIN = 25.0
+"""Seconds without a direct path that make a problem; a changed address is found sooner."""
 RETRIED_KINDS = frozenset({"dns", "wireguard", "conntrack-full"})
 """Problems that the network manager's next refresh may resolve."""
 
@@ -30,6 +32,7 @@ class NetworkMonitor(Struct, kw_only=True):
     request_replan: Callable[[], None]
     _probe_at: float = 0.0
     _tunnel_failures: int = 0
+    _indirect_since: dict[str, float] = field(default_factory=dict)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -37,6 +40,7 @@ class NetworkMonitor(Struct, kw_only=True):
             # Aligned with the daemon's other periodic tasks, so the device wakes up once.
             await asyncio.sleep(CHECK_INTERVAL - self.clock() % CHECK_INTERVAL)
             self._check_containers()
+            self._check_paths()
             if self.clock() >= self._probe_at:
                 await self._check_tunnels()
             if any(each.kind in RETRIED_KINDS for each in self.agent.problems.current()):
@@ -70,6 +74,26 @@ class NetworkMonitor(Struct, kw_only=True):
             self.agent.emit_event("damaged", "network", text)
             self.request_replan()
         self.agent.on_wrong_network = frozenset(slots_by_id)
+
+    def _check_paths(self) -> None:
+        """Report the peers that only heartbeats reach.
+
+        It is only a limitation if they were never reached directly: some sites span several LANs.
+        """
+        now = self.clock()
+        indirect = self.overlay.indirect_peers()
+        self._indirect_since = {e.device: self._indirect_since.get(e.device, now) for e in indirect}
+        peers = [e for e in indirect if now - self._indirect_since[e.device] >= INDIRECT_PERIOD_MIN]
+        if not peers:
+            self.agent.problems.resolve("no-direct-path")
+            return
+        names = ", ".join(sorted(each.name for each in peers))
+        self.agent.problems.report(
+            "no-direct-path",
+            f"no direct path to {names}: service calls, image sharing and replication fail",
+            "check the LAN and the firewalls between them, or give each LAN its own site",
+            is_limitation=not any(each.address for each in peers),
+        )
 
     async def _check_tunnels(self) -> None:
         source, targets = self.overlay.probe_addresses()

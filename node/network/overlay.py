@@ -12,8 +12,9 @@ from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import ports
 from edge.services import policy
+from netmesh import addresses, netlink
 from netmesh.mesh import seconds_since_boot
-from netmesh.view import MeshView
+from netmesh.view import MeshView, Peer
 from node.containers.network.veth import ContainerEndpoint
 from node.desired.agent import Agent
 from node.device import facts
@@ -165,6 +166,10 @@ class OverlayNetwork:
         if outdated:
             await asyncio.to_thread(self._tunnel.reset_peers, outdated)
 
+    def indirect_peers(self) -> list[Peer]:
+        """Return the online peers to which there is no direct path."""
+        return [each for each in self._mesh.view.peers.values() if each.is_indirect]
+
     def probe_addresses(self) -> tuple[str, tuple[str, ...]]:
         """Return this device's overlay address, and those of peers of which one must answer."""
         ledger = self._agent.ledger
@@ -176,7 +181,7 @@ class OverlayNetwork:
 
     def lan_dns_records(self) -> peers.LanDnsRecords | None:
         """Return the DNS records for the LAN, or None if site DNS is off."""
-        return peers.lan_dns_records(self._agent.ledger, self._mesh.view)
+        return peers.lan_dns_records(self._agent.ledger, self._mesh.view, _own_addresses)
 
     def device_subnets(self) -> Mapping[str, str]:
         """Return device names by subnet prefix, such as ``240.0.5``."""
@@ -303,6 +308,10 @@ def replica_announcements(state: NetworkState) -> dict[str, bytes]:
         key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{listener.slot}"
         bodies[key] = peers.encode_serverless_port(listener.port) + bodies.get(key, b"")
     return bodies
+
+
+def _own_addresses() -> tuple[str, ...]:
+    return addresses.addresses_by_preference(netlink.read_network_state())
 
 
 def _free_ports(

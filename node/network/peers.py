@@ -7,7 +7,7 @@ hub or by a later failover. A stolen device therefore cannot attract the traffic
 
 import hashlib
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -179,7 +179,9 @@ def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[st
 
     A peer is certain to have a tunnel only if it announces a replica.
     """
-    direct = (e for e in view.peers.values() if (e.state, e.path) == ("alive", "direct"))
+    direct = (
+        e for e in view.peers.values() if e.state == "alive" and e.address and not e.is_indirect
+    )
     online = sorted(each.device for each in direct if each.device in numbers)
     serving = [
         device
@@ -295,7 +297,9 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
     }
 
 
-def lan_dns_records(ledger: Ledger, view: MeshView) -> LanDnsRecords | None:
+def lan_dns_records(
+    ledger: Ledger, view: MeshView, own_addresses: Callable[[], Sequence[str]] = tuple
+) -> LanDnsRecords | None:
     """Return the DNS records for the LAN, or None if no operator has enabled them.
 
     They cover the site-wide ports, so each name resolves to every online device that
@@ -310,12 +314,23 @@ def lan_dns_records(ledger: Ledger, view: MeshView) -> LanDnsRecords | None:
         is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue
+        peer = view.peers.get(member.device)
+        actual = own_addresses() if member.device == ledger.me else ()
+        if peer and peer.address and not peer.has_hub:  # so the plan cannot follow its address
+            actual = (peer.address[0],)
+        address = _current_address(member.address, actual)
         for (deployment, workload), ports in site_wide_ports(ledger, member.device).items():
             name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
             addresses = records[name][0] if name in records else ()
             services = tuple(f"_{port.host}._{port.protocol}" for port in ports)
-            records[name] = ((*addresses, member.address), services)
+            records[name] = ((*addresses, address), services)
     return dict(sorted(records.items()))
+
+
+def _current_address(planned: str, actual: Sequence[str]) -> str:
+    """Return the address in the site plan, unless the device now has another of that family."""
+    same_family = (each for each in actual if (":" in each) == (":" in planned))
+    return planned if planned in actual else next(same_family, planned)
 
 
 def inbound_ports(

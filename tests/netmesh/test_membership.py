@@ -241,6 +241,18 @@ def test_follows_a_changed_address():
     assert net.peer("n1", "n2").address == ("10.0.0.77", PORT)
 
 
+def test_two_devices_that_swap_addresses_regain_their_direct_path():
+    net = settled(count=3)
+    net.moved |= {"n1": address("n3"), "n3": address("n1")}
+    net.run(10)
+    net.say("n1", lambda m: m.suggest_address(net.devices["n3"].id, address("n1"), net.now))
+    net.run(6)
+    assert net.peer("n1", "n3").address == address("n1")
+    assert net.peer("n3", "n1").address == address("n3")
+    assert not net.peer("n1", "n3").is_indirect
+    assert net.deaths() == []
+
+
 def test_a_restarted_device_rejoins():
     net = settled()
     net.kill("n4")
