@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from edge import health_rules, placement
 from edge.documents import schemas
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND, low_disk_space_advice
-from edge.model import WELL
+from edge.model import WELL, DeviceProblem
 from edge.names import deployment_of
+from edge.services import firewalls
 from edge.text_utils import join_truncated
 from edge.units import DAY, MIB
 from edge.upgrades.releases import REBOOTING_FEATURE
@@ -119,6 +120,10 @@ def check_degraded_devices(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield devices that report a fallback or a fault of their own."""
     for device in snapshot.approved_devices:
         faults = [each for each in device.problems if not each.is_limitation]
+        facts = device.latest.facts if device.latest else None
+        if facts and facts.firewall:
+            summary = firewalls.describe_blocking_firewall(facts.firewall)
+            faults.append(DeviceProblem(kind="firewall", summary=summary, advice="edgectl doctor"))
         if faults:
             yield DetectedProblem(
                 kind="device-degraded",
