@@ -216,6 +216,8 @@ class MessageHandler(Struct, kw_only=True):
         before = state.reports.get(report.device)
         state.add_document(accepted)
         state.add_device_report(report, now, None)
+        workloads = (f"{each.deployment}/{each.workload}" for each in report.replicas)
+        self.history.set_workloads(report.node, workloads)
         self._clear_restored_disk(state, report.device)
         self._record_counter(state, report)
         state.recovery.request_missing_documents(state.cache, report, now)
@@ -364,10 +366,10 @@ class MessageHandler(Struct, kw_only=True):
         metrics = telemetry.decode(leaf, message.payload, now)
         if metrics is None:
             return self._refuse("telemetry", "malformed")
-        key_count = len(self.history.latest(node))
+        before = self.history.latest(node)
         if self.history.record(node, metrics, now):
             self._refuse("telemetry", "too-many-keys")
-        is_new = len(self.history.latest(node)) > key_count
+        is_new = bool(self.history.latest(node).keys() - before.keys())
         is_due = _record_load(state, node, metrics, now)
         return MessageEffects(node=node if is_new else "", needs_decision=is_due)
 

@@ -125,14 +125,19 @@ def discovery_payload(
 
 
 def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> DiscoveryJson:
-    """Return a metric's Home Assistant sensor, which keeps its value if a message omits it."""
+    """Return a metric's Home Assistant sensor.
+
+    If a message omits the metric, the sensor keeps its value: rates are missing after each start.
+    A missing temperature means that the thermometer has failed, so it becomes unknown.
+    """
+    missing = "None" if key.name == "temp_c" else "''"
     scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(key.unit, ("", {}))
     value = f"value_json.{key.name}"
     return {
         "platform": "sensor",
         "name": SENSOR_NAMES.get(key.name, key.name),
         "state_topic": topics.telemetry_system(fleet, node),
-        "value_template": f"{{{{ {value}{scale} if {value} is defined else '' }}}}",
+        "value_template": f"{{{{ {value}{scale} if {value} is defined else {missing} }}}}",
         "state_class": "total_increasing" if key.kind == "counter" else "measurement",
         "entity_category": "diagnostic",
         **options,

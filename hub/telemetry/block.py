@@ -31,16 +31,22 @@ def hour_index(at: float) -> int:
     return int(at // METRICS_BLOCK_SECONDS)
 
 
-def add_point(rows: UncompressedBlock, key: str, at: float, span: SeriesSummary) -> None:
-    """Add a metric value to an uncompressed hour of metrics, keeping time order."""
+def add_point(
+    rows: UncompressedBlock, key: str, at: float, span: SeriesSummary, *, is_late: bool = False
+) -> None:
+    """Add a metric value to an uncompressed hour of metrics, keeping time order.
+
+    A late value only widens an existing point's range, because devices send the newest first.
+    """
     row = rows.setdefault(key, array("d"))
     begins_at = at // RESOLUTION_SECONDS * RESOLUTION_SECONDS
     index = len(row)
     while index and row[index - FIELDS_PER_POINT] > begins_at:
         index -= FIELDS_PER_POINT
     if index and row[index - FIELDS_PER_POINT] == begins_at:
-        _, low, _, high = row[index - FIELDS_PER_POINT : index]
-        merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
+        _, low, last, high = row[index - FIELDS_PER_POINT : index]
+        last = last if is_late else span.last
+        merged = (begins_at, min(low, span.low), last, max(high, span.high))
         row[index - FIELDS_PER_POINT : index] = array("d", merged)
     else:
         row[index:index] = array("d", (begins_at, *span))

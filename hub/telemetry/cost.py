@@ -60,11 +60,11 @@ def counter_increase(points: Iterable[Point]) -> float:
 
 def device_cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str) -> CostRow:
     """Return a device's network traffic and flash writes over the last 24 hours at most."""
-    latest = history.latest(node)
-    keys = [key for key in latest if key.rpartition("/")[2] in BYTE_COUNTER_METRICS]
+    known = history.known_keys(node)
+    keys = [key for key in known if key.rpartition("/")[2] in BYTE_COUNTER_METRICS]
     day = history.points_of_last_day(node, keys)
     costs = {key: counter_increase(points) for key, points in day.items()}
-    workloads = sorted({key.rpartition("/")[0] for key in keys} - {""})
+    workloads = sorted({key.rpartition("/")[0] for key in keys if day[key]} - {""})
     own = [points for key, points in day.items() if "/" not in key and points]
     begins_at = min((points[0].at for points in own), default=0.0)
     return CostRow(

@@ -8,22 +8,25 @@ from a device that was offline, is inserted in time order.
 
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from types import MappingProxyType
 from typing import SupportsBytes
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from edge.api.telemetry import Point
+from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
 from edge.telemetry.messages import MetricsMessage
 from edge.units import DAY
 from hub.telemetry import block
 from hub.telemetry.block import UncompressedBlock
+from hub.telemetry.latest import LatestValues, Series
 
 RETENTION = DAY
 NETWORK_TRAFFIC_METRICS = ("net_rx_bytes", "net_tx_bytes")
 """The byte counters from which a device's current network throughput is computed."""
 METRICS_PER_DEVICE_MAX = 256
 """The limit on metrics per device: enough for 30 system metrics plus those of 20 workloads."""
+METRICS_PER_HOUR_MAX = 3 * METRICS_PER_DEVICE_MAX
+"""The limit for one hour of history, which also holds the metrics that expired in that hour."""
 
 
 class _CounterSample(Struct, frozen=True):
@@ -40,11 +43,20 @@ class _Device(Struct):
 
     at: float = 0.0
     """The time of the device's newest metrics, by the hub's clock."""
-    latest: dict[str, float] = {}
+    latest: LatestValues = field(default_factory=LatestValues)
     traffic: dict[str, _CounterSample] = {}
     open: dict[int, UncompressedBlock] = {}
     """The hours of metrics that are not compressed yet, by hours since the Unix epoch."""
     packed: dict[int, SupportsBytes] = {}
+
+    def update(self, values: Mapping[str, float], at: float) -> None:
+        """Record current values, and the network throughput that follows from them."""
+        self.at = at
+        for key, value in values.items():
+            self.latest.update(key, value, at)
+            if key in NETWORK_TRAFFIC_METRICS:
+                self.traffic[key] = _update_counter(self.traffic.get(key), at, value)
+        self.latest.trim()
 
 
 class MetricsHistory:
@@ -66,26 +78,48 @@ class MetricsHistory:
         if measured_at <= now - RETENTION:
             return 0
         device = self._devices.setdefault(node, _Device())
-        has_room = len(device.latest) < METRICS_PER_DEVICE_MAX
-        accepted = {key: span for key, span in values.items() if has_room or key in device.latest}
+        current = device.latest.current()
+        has_room = len(current) < METRICS_PER_DEVICE_MAX
+        accepted = {key: span for key, span in values.items() if has_room or key in current}
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
         for key, span in accepted.items():
-            block.add_point(rows, key, measured_at, span)
-        if measured_at >= device.at:
-            device.latest.update({key: span.last for key, span in accepted.items()})
-            device.at = measured_at
-            for key in NETWORK_TRAFFIC_METRICS:
-                if counter := accepted.get(key):
-                    before = device.traffic.get(key)
-                    device.traffic[key] = _update_counter(before, measured_at, counter.last)
+            if key in rows or len(rows) < METRICS_PER_HOUR_MAX:
+                block.add_point(rows, key, measured_at, span, is_late=message.is_past)
+        if message.is_past:  # a slow sensor's newest value may date from the outage
+            for key in accepted.keys() & current.keys():
+                if device.latest.series[key].at < measured_at < now:
+                    device.latest.update(key, accepted[key].last, measured_at)
+        elif measured_at >= min(device.at, now):
+            device.update({key: span.last for key, span in accepted.items()}, measured_at)
+            if not message.workload:
+                device.latest.expire(measured_at)
         self.unsaved_hours.add(hour)
         return len(values) - len(accepted)
 
+    def set_workloads(self, node: str, workloads: Iterable[str]) -> None:
+        """Record which workloads a device has, each as ``deployment/workload``."""
+        if device := self._devices.get(node):
+            device.latest.set_workloads(workloads)
+
     def latest(self, node: str) -> Mapping[str, float]:
-        """Return the newest value of each metric of a device."""
+        """Return the newest value of each metric that a device still reports."""
         device = self._devices.get(node)
-        return MappingProxyType(device.latest if device else {})
+        return device.latest.current() if device else {}
+
+    def known_keys(self, node: str) -> tuple[str, ...]:
+        """Return the keys of a device's metrics, including those that expired recently."""
+        device = self._devices.get(node)
+        return tuple(device.latest.series) if device else ()
+
+    def export_custom_series(self) -> dict[str, dict[str, Series]]:
+        """Return each device's custom series, whose intervals can take days to learn again."""
+        exported: dict[str, dict[str, Series]] = {}
+        for node, device in self._devices.items():
+            for key, series in device.latest.series.items():
+                if f"/{CUSTOM_METRIC_PREFIX}" in key:
+                    exported.setdefault(node, {})[key] = series
+        return exported
 
     def network_traffic_rates(self, node: str) -> dict[str, float]:
         """Return a device's latest network traffic rates, in bytes per second."""
@@ -143,13 +177,16 @@ class MetricsHistory:
         if device and hour in device.packed and hour not in self.unsaved_hours:
             device.packed[hour] = written
 
-    def rebuild_latest_values(self) -> None:
-        """Rebuild each device's latest metric values from its most recent hour of history."""
-        for device in self._devices.values():
+    def rebuild_latest_values(self, saved: Mapping[str, Mapping[str, Series]]) -> None:
+        """Rebuild the latest values from the saved series and the most recent hour of history."""
+        for node, device in self._devices.items():
+            series = device.latest.series
+            series.update(saved.get(node, {}))
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
                 *_, last = block.iter_data_points(row[-block.FIELDS_PER_POINT :])
-                device.latest[sys.intern(key)] = last.last
+                if key not in series or series[key].at < last.at:
+                    series[sys.intern(key)] = Series(last.last, last.at)
                 device.at = max(device.at, last.at)
 
     @staticmethod

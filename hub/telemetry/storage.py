@@ -18,8 +18,10 @@ from edge import files
 from edge.errors import StoreError
 from hub.telemetry import block
 from hub.telemetry.history import RETENTION, MetricsHistory
+from hub.telemetry.latest import Series
 
 TELEMETRY_FOLDER = "telemetry"
+CUSTOM_SERIES_FILE = "custom-series"
 SAVE_INTERVAL = 1800.0
 DEVICES_PER_SAVE_BATCH = 20
 """How many devices' metrics are compressed before yielding to the event loop; it takes 2 ms."""
@@ -74,6 +76,7 @@ async def save_history(history: MetricsHistory, state: Path, now: float, log: Lo
         history.unsaved_hours = {hour for hour in history.unsaved_hours if hour >= first}
         for hour in sorted(history.unsaved_hours):
             await _save_hour(history, hour, state / TELEMETRY_FOLDER / str(hour))
+        await _save_custom_series(history, state / TELEMETRY_FOLDER / CUSTOM_SERIES_FILE)
     except (StoreError, OSError) as error:
         log(str(error))
 
@@ -108,7 +111,23 @@ def load_history(history: MetricsHistory, state: Path, now: float, log: LogFunct
                     history.load_saved_hour(node, hour, part)
             except (StoreError, OSError, msgspec.MsgspecError) as error:
                 log(f"charts will miss an hour of metrics: cannot read {path}: {error}")
-    history.rebuild_latest_values()
+    saved = _load_custom_series(state / TELEMETRY_FOLDER / CUSTOM_SERIES_FILE, log)
+    history.rebuild_latest_values(saved)
+
+
+async def _save_custom_series(history: MetricsHistory, path: Path) -> None:
+    series = history.export_custom_series()
+    if series or await asyncio.to_thread(path.exists):
+        await asyncio.to_thread(files.write, path, msgspec.msgpack.encode(series))
+
+
+def _load_custom_series(path: Path, log: LogFunction) -> dict[str, dict[str, Series]]:
+    try:
+        data = files.read(path, at_most=FILE_MAX_BYTES)
+        return msgspec.msgpack.decode(data, type=dict[str, dict[str, Series]]) if data else {}
+    except (StoreError, OSError, UnicodeError, msgspec.MsgspecError) as error:
+        log(f"rarely posted metrics may have gaps: cannot read {path}: {error}")
+        return {}
 
 
 def _slices(path: Path, data: bytes, blocks: dict[str, bytes]) -> Iterator[tuple[str, _FileSlice]]:

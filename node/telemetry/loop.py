@@ -23,11 +23,10 @@ from node.telemetry.budget import BandwidthBudget
 from node.telemetry.pending import PendingMetrics
 
 SampledMetrics = Mapping[str, Mapping[str, SeriesSummary]]
-BACKLOG_AGGREGATION_WINDOW = 900.0
-"""Seconds covered by a backlog entry before downsampling.
-
-A power cut loses at most this much, and flash is written four times an hour.
-"""
+BACKLOG_WRITE_INTERVAL = 900.0
+"""Seconds between writes of the backlog during an outage, to limit flash wear."""
+BACKLOG_WINDOW_MIN = 60.0
+"""The shortest backlog entry in seconds. Shorter ones would pile up faster than they are sent."""
 BACKLOG_MAX_BYTES = 64 * 1024
 """The size limit of the file of unsent metrics, enough for at least 200 entries."""
 BACKLOG_BUDGET_DAYS = 0.4
@@ -70,6 +69,8 @@ class MetricsReporter:
     _connected_at: float = math.inf
     _backlog_after: float = -math.inf
     _unsaved: int = 0
+    _unwritten: list[tuple[str, MetricsWindow]] = field(default_factory=list)
+    """The windows of the current outage that are not in the backlog yet, with their workloads."""
 
     def __post_init__(self) -> None:
         self._pending = PendingMetrics(interval=self.profile.telemetry_every)
@@ -87,7 +88,8 @@ class MetricsReporter:
                 await asyncio.sleep(self._pause())
         finally:
             if not self.is_connected():
-                self._buffer(0.0)
+                self._unwritten += self._pending.pop_windows_longer_than(0.0)
+            self._write_backlog()
 
     @property
     def _path(self) -> Path:
@@ -109,8 +111,9 @@ class MetricsReporter:
     async def _send_or_buffer(self) -> None:
         if not self.is_connected():
             self._connected_at = math.inf
-            self._buffer(BACKLOG_AGGREGATION_WINDOW)
+            self._buffer()
             return
+        self._write_backlog()
         self._connected_at = min(self._connected_at, self.clock())
         if await self._send_current() and self.clock() >= self._backlog_due:
             await self._send_backlog()
@@ -123,7 +126,8 @@ class MetricsReporter:
             payload = messages.encode(self._pending.windows[workload])
             if not await self._send_within_budget(leaf, payload, share=1.0):
                 return False
-            self._pending.mark_sent(workload, self.clock())
+            # Counted from now, the interval would end just after a sample and wait for the next.
+            self._pending.mark_sent(workload, self._measured_at)
         return True
 
     async def _send_backlog(self) -> None:
@@ -162,14 +166,27 @@ class MetricsReporter:
             due = min(due, self._backlog_due)
         return max(SLEEP_MIN_SECONDS, due - self.clock())
 
-    def _buffer(self, seconds: float) -> None:
-        """Move unsent metrics that span at least ``seconds`` to the backlog on disk."""
+    def _buffer(self) -> None:
+        """Close the windows that would have been sent by now, and write them when that is due."""
+        now = self.clock()
+        seconds = BACKLOG_WRITE_INTERVAL
+        # Without budget for a backlog, only the next current message can cover a short outage.
+        if self._budget.allows_sending(0, now, share=BACKLOG_BANDWIDTH_SHARE):
+            seconds = min(seconds, max(BACKLOG_WINDOW_MIN, self.profile.telemetry_every))
+        self._unwritten += self._pending.pop_windows_longer_than(seconds)
+        oldest_at = min((window.at - window.lasts for _, window in self._unwritten), default=now)
+        if now - oldest_at >= BACKLOG_WRITE_INTERVAL:
+            self._write_backlog()
+
+    def _write_backlog(self) -> None:
+        """Move the closed windows to the backlog on disk."""
         ahead = self.wall() - self.clock()
         new = []
-        for workload, window in self._pending.pop_windows_longer_than(seconds):
+        for workload, window in self._unwritten:
             buffered = aggregation.without_unbuffered_metrics(window)
             stored = aggregation.shift_window_time(buffered, ahead)
             new.append(BacklogEntry(workload, stored, is_from_this_run=True))
+        self._unwritten.clear()
         if not new:
             return
         self.buffered = (*self.buffered, *new)

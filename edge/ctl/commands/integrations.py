@@ -147,8 +147,8 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
 def _print_home_assistant_steps(name: str, issued: mqtt_certificates.IssuedCertificate) -> None:
     broker = urlsplit(issued.broker)
     key = issued.certificate.with_suffix(".key")
-    terminal.print_message("in Home Assistant, turn on Advanced mode in your profile")
-    terminal.print_message("then add the MQTT integration with these advanced options:")
+    terminal.print_message("in Home Assistant, add the MQTT integration and open Other settings")
+    terminal.print_message("(older versions need Advanced mode in your profile), then enter:")
     terminal.print_message(f"  broker {broker.hostname}, port {broker.port or 8883}")
     terminal.print_message(f"  client ID {READ_ONLY_CLIENT_PREFIX}{name}")
     authority = issued.certificate.with_name(mqtt_certificates.CA_FILE)

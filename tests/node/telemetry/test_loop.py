@@ -40,6 +40,9 @@ class Uplink:
             self.sent.append((now(), leaf, payload))
         return self.is_up
 
+    def disconnect(self):
+        self.is_up = False
+
     def reconnect(self):
         self.is_up = True
 
@@ -117,16 +120,48 @@ def test_spike_between_two_messages_is_in_the_next_one(tmp_path):
     virtual_time.run(scenario())
 
 
-def test_short_outage_is_covered_by_the_next_message(tmp_path):
+def excursion(at):
+    return {"": {"temp_c": HOT if 700 < at < 820 else 40.0}}
+
+
+async def run_short_outage(folder, settings):
+    link = Uplink()
+    asyncio.get_running_loop().call_later(610.0, link.disconnect)
+    asyncio.get_running_loop().call_later(910.0, link.reconnect)
+    task = asyncio.create_task(run_for(device(folder, link, settings, excursion), HOUR * 2))
+    await asyncio.sleep(900.0)
+    assert not (folder / backlog_file.BACKLOG_FILE).exists()
+    await task
+    return link
+
+
+def test_short_outage_keeps_the_normal_interval(tmp_path):
 
     async def scenario():
-        link = Uplink(is_up=False)
-        reporter = device(tmp_path, link, Settings())
-        asyncio.get_running_loop().call_later(600.0, link.reconnect)
-        await run_for(reporter, 700.0)
-        assert link.received(BUFFERED_TOPIC_SUFFIX) == []
-        assert len(link.received(SYSTEM_TOPIC_SUFFIX)) == 2
-        assert not (tmp_path / backlog_file.BACKLOG_FILE).exists()
+        link = await run_short_outage(tmp_path, Settings())
+        past = [each.window for each in link.received(BUFFERED_TOPIC_SUFFIX)]
+        assert [each.lasts for each in past] == [60.0] * 5
+        assert {each.at for each in past if each.series["temp_c"].high == HOT} == {720, 780, 840}
+
+    virtual_time.run(scenario())
+
+
+def test_short_outage_without_spare_budget_is_covered_by_the_next_message(tmp_path):
+
+    async def scenario():
+        link = await run_short_outage(tmp_path, Settings(telemetry_budget=8e3))
+        current = link.received(SYSTEM_TOPIC_SUFFIX)
+        assert max(each.window.series["temp_c"].high for each in current) == HOT
+
+    virtual_time.run(scenario())
+
+
+def test_time_spent_sending_does_not_lengthen_the_interval(tmp_path):
+
+    async def scenario():
+        link = Uplink()
+        await run_for(device(tmp_path, link, Settings()), 590.0)
+        assert [round(at) for at, _, _ in link.sent] == list(range(0, 600, 60))
 
     virtual_time.run(scenario())
 
@@ -154,7 +189,7 @@ async def run_outage(folder, seconds, settings):
     async def check_disk():
         """Check the backlog's size after each write."""
         while True:
-            await asyncio.sleep(loop.BACKLOG_AGGREGATION_WINDOW)
+            await asyncio.sleep(loop.BACKLOG_WRITE_INTERVAL)
             sizes = [each.stat().st_size for each in folder.iterdir()]
             assert sum(sizes) <= loop.BACKLOG_MAX_BYTES
 
@@ -197,6 +232,7 @@ def test_backlog_is_sent_after_a_long_outage(tmp_path, days, every):
     virtual_time.run(scenario())
 
 
+@pytest.mark.long
 def test_power_cut_loses_at_most_half_an_hour(tmp_path):
     """That is the window in memory plus the line that was being written."""
 
@@ -212,7 +248,7 @@ def test_power_cut_loses_at_most_half_an_hour(tmp_path):
         link = Uplink()
         await run_for(device(after, link, settings), HOUR)
         lasted = sum(each.window.lasts for each in link.received(BUFFERED_TOPIC_SUFFIX))
-        assert gone - 2 * loop.BACKLOG_AGGREGATION_WINDOW - 60.0 <= lasted < gone
+        assert gone - 2 * loop.BACKLOG_WRITE_INTERVAL - 60.0 <= lasted < gone
         assert not torn.exists()
 
     virtual_time.run(scenario())

@@ -1,0 +1,118 @@
+"""The expiry of metrics that a device no longer reports."""
+
+import pytest
+from msgspec.structs import replace
+
+from hub.api.routes import Api, ApiInfo
+from hub.telemetry import cost, storage
+from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
+from tests.support import asgi, builders, offline_hub
+from tests.support.metric_samples import metrics_message
+
+START = 500_000 * 3600.0
+SENSOR = "cold/reader/app_room_c"
+
+
+def send(history, minute, **custom):
+    """Record one round of messages, in the order in which a device sends them."""
+    at = START + 60 * minute
+    history.record("n1", metrics_message({"temp_c": 40.0}, at), at)
+    return history.record("n1", metrics_message({"restarts": 0, **custom}, at, "cold/reader"), at)
+
+
+def minutes_with_value(history, minutes, posts):
+    shown = []
+    for minute in minutes:
+        send(history, minute, **({"app_room_c": -18.0} if minute in posts else {}))
+        if SENSOR in history.latest("n1"):
+            shown.append(minute)
+    return shown
+
+
+@pytest.mark.parametrize("posts", [[0], [0, 1, 2], [0, 1, 2, 100]])
+def test_dead_sensor_expires_after_five_minutes_but_keeps_its_history(posts):
+    history = MetricsHistory()
+    assert minutes_with_value(history, range(120), posts)[-1] == posts[-1] + 5
+    assert history.points_of_last_day("n1", [SENSOR])[SENSOR]
+
+
+def test_hourly_sensor_stays_until_it_misses_two_posts():
+    shown = minutes_with_value(MetricsHistory(), range(400), [0, 60, 120])
+    assert [each for each in shown if each >= 60] == list(range(60, 271))
+
+
+def test_metered_link_expires_only_what_its_messages_lack():
+    history = MetricsHistory()
+    send(history, 0, app_room_c=-18.0)
+    later = START + 6 * 3600
+    history.record("n1", metrics_message({"temp_c": 40.0}, later), later)
+    assert SENSOR in history.latest("n1")
+    send(history, 720)
+    assert set(history.latest("n1")) == {"temp_c", "cold/reader/restarts"}
+
+
+def test_expired_series_do_not_count_towards_the_limit():
+    history = MetricsHistory()
+    send(history, 0, **{f"app_m{number}": 1.0 for number in range(METRICS_PER_DEVICE_MAX)})
+    assert minutes_with_value(history, range(1, 8), [1, 7]) == [7]
+
+
+def test_remembered_series_are_bounded():
+    history = MetricsHistory()
+    for number in range(40):
+        send(history, 10 * number, **{f"app_m{number}_{n}": 1.0 for n in range(32)})
+    assert len(history.known_keys("n1")) <= 2 * METRICS_PER_DEVICE_MAX
+
+
+def test_cost_still_counts_an_expired_series():
+    history = MetricsHistory()
+    send(history, 0, net_tx_bytes=0.0)
+    send(history, 5, net_tx_bytes=700.0)
+    minutes_with_value(history, range(6, 30), [])
+    (row,) = cost.device_cost_row(history, cost.MqttTraffic(since=0), "n1", "home").workloads
+    assert row.sent == 700.0
+
+
+def test_values_follow_a_clock_that_was_set_back():
+    history = MetricsHistory()
+    send(history, 600, app_room_c=-18.0, app_dead=1.0)
+    send(history, 0, app_room_c=7.0)
+    assert history.latest("n1") == {"temp_c": 40.0, "cold/reader/restarts": 0, SENSOR: 7.0}
+
+
+def test_buffered_value_does_not_replace_a_newer_one():
+    history = MetricsHistory()
+    send(history, 3, app_room_c=-18.0)
+    for at in (START + 60, START + 9000):  # the second is from a clock that is ahead
+        past = replace(metrics_message({"app_room_c": 7.0}, at, "cold/reader"), is_past=True)
+        history.record("n1", past, START + 200)
+    (point,) = history.points_of_last_day("n1", [SENSOR])[SENSOR]
+    assert (history.latest("n1")[SENSOR], point.last, point.high) == (-18.0, -18.0, 7.0)
+
+
+@pytest.mark.parametrize(("posts", "is_current"), [([0, 100], True), ([121, 122], False)])
+async def test_restart_keeps_a_slow_sensor_and_revives_no_dead_one(tmp_path, posts, is_current):
+    history, loaded = MetricsHistory(), MetricsHistory()
+    minutes_with_value(history, range(150), posts)
+    await storage.save_history(history, tmp_path, START + 9000, pytest.fail)
+    storage.load_history(loaded, tmp_path, START + 9000, pytest.fail)
+    assert (SENSOR in loaded.latest("n1")) == is_current
+    assert (169 in minutes_with_value(loaded, range(150, 170), [])) == is_current
+
+
+async def test_prometheus_loses_a_workload_when_its_device_has_removed_it(tmp_path):
+    device = builders.Device("n1")
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer, device)
+        await offline_hub.post(writer, builders.signed(builders.integration()))
+        app = Api(writer, ApiInfo(url="", broker="", version="9")).app
+        running = (builders.status("cold/reader.1"),)
+        message = metrics_message({"app_room_c": -18, "restarts": 0}, writer.clock(), "cold/reader")
+        for seq, replicas in enumerate((running, running, (), running), start=1):
+            offline_hub.report(writer, device, seq, replicas=replicas)
+            writer.history.record("n1", message, writer.clock())
+            page = await asgi.send_request(
+                app, "GET", "/metrics", Authorization="Bearer prometheus"
+            )
+            assert (b"tutti_workload_" in page.body) == bool(replicas)
