@@ -39,6 +39,10 @@ def fake_proxy() -> Iterator[FakeProxy]:
             self.end_headers()
             self.wfile.write(b"passed on")
 
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.do_GET()
+
         def log_message(self, *_: object) -> None:
             """Keep quiet."""
 

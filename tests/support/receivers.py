@@ -1,5 +1,6 @@
 """A webhook receiver for tests."""
 
+import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -46,9 +47,11 @@ class ReceiverHandler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def receiving(**answer: object) -> Iterator[Receiver]:
+def receiving(tls: ssl.SSLContext | None = None, **answer: object) -> Iterator[Receiver]:
     """A receiver on a free port, of loopback by default."""
     with Receiver(**answer) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:

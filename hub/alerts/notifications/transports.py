@@ -2,10 +2,12 @@
 
 A webhook's host name is resolved once, and the connection goes to an address that
 passed the address check. Redirects are not followed; they count as failures.
+An HTTP proxy resolves the name again, so its own rules decide what it may reach.
 """
 
 import base64
 import http.client
+import os
 import smtplib
 import socket
 import ssl
@@ -17,9 +19,10 @@ from http import HTTPStatus
 
 from edge import tls
 from edge.debug_log import debug
-from edge.errors import EdgeError, Unreachable
+from edge.errors import ConfigError, EdgeError, Unreachable
 from edge.text_utils import to_single_line
-from edge.web import client
+from edge.web import client, proxies
+from edge.web.proxies import Proxy
 from hub.alerts.notifications import address_policy, receivers
 from hub.alerts.notifications.receivers import Email, Webhook
 from hub.alerts.notifications.webhook_formats import WebhookRequest
@@ -30,6 +33,7 @@ CONNECT_TIMEOUT_MIN = 5.0
 """The least that each of a host's addresses gets of the connect timeout, in seconds."""
 SUCCESS_STATUSES = range(200, 300)
 PERMANENT_STATUSES = frozenset(range(400, 500)) - {
+    HTTPStatus.PROXY_AUTHENTICATION_REQUIRED,
     HTTPStatus.REQUEST_TIMEOUT,
     HTTPStatus.TOO_MANY_REQUESTS,
 }
@@ -51,9 +55,13 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
     """Post to a webhook; raise `RejectedError` or `Unreachable` unless it returns a 2xx status."""
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
+    proxy = _choose_proxy(webhook)
+    target = request.target
+    headers = dict(request.headers)
+    authority = f"[{host}]:{port}" if ":" in host else f"{host.encode('idna').decode()}:{port}"
     with (
-        _errors(host),
-        _connect(host, port, webhook) as sock,
+        _errors(f"{host} through the proxy {proxy.host}" if proxy else host),
+        _connect(host, port, webhook, proxy) as sock,
         client.connection_deadline(sock, timeout),
         closing(http.client.HTTPConnection(host, port)) as connection,
     ):
@@ -61,8 +69,13 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
         sock.settimeout(timeout)
         connection.sock = sock
         if parts.scheme == "https":
+            if proxy:
+                _open_tunnel(sock, authority, proxy)
             connection.sock = _tls_context(webhook.ca_file).wrap_socket(sock, server_hostname=host)
-        connection.request("POST", request.target, request.body, dict(request.headers))
+        elif proxy:
+            target = f"http://{authority}{target}"
+            headers.update(proxy.headers)
+        connection.request("POST", target, request.body, headers)
         with connection.getresponse() as response:
             status = response.status
             reason = "" if status in SUCCESS_STATUSES else _read_error_text(response, webhook)
@@ -72,6 +85,27 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise ServerError(problem)
         raise RejectedError(problem) if status in PERMANENT_STATUSES else Unreachable(problem)
+
+
+def _choose_proxy(webhook: Webhook) -> Proxy | None:
+    if webhook.private:
+        return None
+    parts, port = receivers.split_url(webhook.url)
+    try:
+        return proxies.choose_proxy(parts.scheme, parts.hostname or "", port, os.environ)
+    except ConfigError as error:  # the notification stays queued until the variable is fixed
+        raise Unreachable(str(error)) from error
+
+
+def _open_tunnel(sock: socket.socket, authority: str, proxy: Proxy) -> None:
+    """Ask a proxy for a tunnel. `set_tunnel` would do that outside the connection's deadline."""
+    headers = "".join(f"{name}: {value}\r\n" for name, value in proxy.headers.items())
+    sock.sendall(f"CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n{headers}\r\n".encode())
+    with http.client.HTTPResponse(sock, method="CONNECT") as response:
+        response.begin()
+    if response.status not in SUCCESS_STATUSES:
+        problem = f"the proxy {proxy.host} returned HTTP {response.status}"
+        raise Unreachable(f"cannot notify {authority}: {problem}")
 
 
 def _tls_context(ca_file: str) -> ssl.SSLContext:
@@ -178,8 +212,8 @@ def _format_reply(code: int, reply: bytes | str) -> str:
     return f"{code} {to_single_line(text, ERROR_TEXT_MAX_CHARS)!r}"
 
 
-def _connect(host: str, port: int, webhook: Webhook) -> socket.socket:
-    """Try each address of a host that the webhook is allowed to reach, until one connects."""
+def _allowed_addresses(host: str, port: int, webhook: Webhook) -> list[str]:
+    """Return the addresses of a host that the webhook may reach; raise if there are none."""
     records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     addresses = dict.fromkeys(str(each[4][0]) for each in records)
     check = partial(address_policy.rejection_reason, allow_private=webhook.private)
@@ -187,6 +221,16 @@ def _connect(host: str, port: int, webhook: Webhook) -> socket.socket:
     allowed = [each for each, problem in problems.items() if not problem]
     if not allowed:
         raise Unreachable(f"cannot notify {host}: {next(iter(problems.values()))}")
+    return allowed
+
+
+def _connect(host: str, port: int, webhook: Webhook, proxy: Proxy | None) -> socket.socket:
+    """Connect to the proxy, or else to the first allowed address of the host that answers."""
+    if proxy:
+        with suppress(socket.gaierror):  # often only the proxy can resolve public names
+            _allowed_addresses(host, port, webhook)
+        return socket.create_connection((proxy.host, proxy.port), SEND_TIMEOUT)
+    allowed = _allowed_addresses(host, port, webhook)
     timeout = max(SEND_TIMEOUT / len(allowed), CONNECT_TIMEOUT_MIN)
     for address in allowed[:-1]:
         with suppress(OSError):

@@ -4,7 +4,8 @@ import asyncio
 import socket
 import ssl
 import threading
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from email.message import EmailMessage
 from pathlib import Path
@@ -22,6 +23,7 @@ from hub.alerts.notifications.transports import RejectedError
 from hub.alerts.notifications.webhook_formats import WebhookRequest
 from hub.keys import identity
 from tests.support import offline_hub
+from tests.support.proxy import FakeProxy, fake_proxy
 from tests.support.receivers import HERE, receiving
 
 REQUEST = WebhookRequest(target="/hook?a=1", body=b"{}", headers={})
@@ -258,3 +260,48 @@ async def test_relay_without_tls_gets_email_only_by_choice() -> None:
             await send(receiver)
         await send(replace(receiver, tls=False))
     assert len(box.mails) == 1
+
+
+@pytest.fixture
+def proxy(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeProxy]:
+    """A network in which only the proxy can resolve public names."""
+    resolve = socket.getaddrinfo
+
+    def resolve_locally(host: str, *arguments: object, **options: object) -> list[object]:
+        if host not in {HERE, "inside.example"}:
+            raise socket.gaierror
+        return resolve(HERE, *arguments, **options)
+
+    with fake_proxy() as running:
+        monkeypatch.setattr(socket, "getaddrinfo", resolve_locally)
+        monkeypatch.setenv("https_proxy", running.url)
+        monkeypatch.setenv("http_proxy", running.url)
+        monkeypatch.setenv("no_proxy", "other.example")
+        yield running
+
+
+def test_https_webhook_is_tunnelled_through_the_proxy(proxy: FakeProxy, tmp_path: Path) -> None:
+    hub = identity.renew_server_certificate(
+        offline_hub.init_hub(tmp_path), ["chat.example"], time.time()
+    )
+    (tmp_path / "trusted").write_bytes(hub.ca_pem)
+    with receiving(tls=identity.server_tls_context(hub)) as server:
+        address = f"chat.example:{server.server_port}"
+        webhook = Webhook(url=f"https://{address}/", ca_file=str(tmp_path / "trusted"))
+        transports.post_webhook(webhook, REQUEST)
+        assert server.posted == [("/hook?a=1", b"{}")]
+    assert proxy.asked == [(address, "Basic bWU6eW91")]
+
+
+def test_http_webhook_is_posted_to_the_proxy(proxy: FakeProxy) -> None:
+    transports.post_webhook(Webhook(url="http://chat.example:81/"), REQUEST)
+    assert proxy.asked == [("http://chat.example:81/hook?a=1", "Basic bWU6eW91")]
+
+
+def test_proxy_changes_nothing_for_private_hosts(proxy: FakeProxy) -> None:
+    with receiving() as server:
+        url = server.url.replace(HERE, "inside.example")
+        with pytest.raises(Unreachable, match="private network"):
+            transports.post_webhook(Webhook(url=url), REQUEST)
+        transports.post_webhook(Webhook(url=url, private=True), REQUEST)
+        assert (len(server.posted), proxy.asked) == (1, [])
