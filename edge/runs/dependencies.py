@@ -192,8 +192,19 @@ def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem 
             if not is_colocated(workload, workloads[other]):
                 problem = f"cannot wait for {other}: it may be on another device than this workload"
                 advice = "to co-locate them, write together = true at the top of the file"
+                if keys := _placement_differences(workload, workloads[other]):
+                    advice = (
+                        f"`needs` works only within one device, so remove it, or give both the "
+                        f"same {' and '.join(keys)} and write together = true at the top"
+                    )
                 return DependencyProblem(name, position, f"{problem}; {advice}")
     return None
+
+
+def _placement_differences(first: Workload, second: Workload) -> list[str]:
+    """Return the manifest keys whose different values can keep two workloads apart."""
+    keys = ("every", "sites", "require", "failover", "rejoin")
+    return [f"`{key}`" for key in keys if getattr(first, key) != getattr(second, key)]
 
 
 def inherit_job_placement(

@@ -111,3 +111,11 @@ def test_a_step_inherits_the_placement_of_its_first_job():
     assert {each.every for each in result.values()} == {"role=till"}
     assert dependencies.inherit_job_placement(steps, ["c"])["b"].every == ""
     assert dependencies.inherit_job_placement({"a": a_job("a", "a")}, ["a"])
+
+
+def test_advice_names_the_keys_that_together_would_reject() -> None:
+    workloads = {
+        "collect": builders.workload("collect", every="site"),
+        "merge": builders.workload("merge", needs=("collect",)),
+    }
+    assert "`every`" in dependencies.find_invalid_dependency(workloads, is_together=False).problem
