@@ -4,12 +4,15 @@
 only after a delay.
 """
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from edge.api.blobs import RELEASE_USERS, ImageStore
 from edge.api.hub import HubStorage
 from edge.units import DAY, MIB, format_size
 
+SHORT_LIFETIME_MAX = 7 * DAY
+"""Links and join tokens that last no longer than this are meant to expire, and raise no alert."""
 KEY_EXPIRY_WARNING_SECONDS = 30 * DAY
 """How long before an operator's key expires the warning starts."""
 IMAGE_STORE_LOW_FRACTION = 0.1
@@ -126,6 +129,18 @@ def check_missing_images(store: ImageStore) -> dict[str, Diagnosis]:
         for row in store.images
         if row.current and row.used_by and not row.stored
     }
+
+
+def unreachable_sites(devices: Iterable[tuple[str, str]]) -> list[str]:
+    """Return the sites where no device is left to report, given each device's site and state.
+
+    The hub cannot tell a power cut from a broken uplink, so their replicas may be down.
+    """
+    states: dict[str, set[str]] = {}
+    for site, state in devices:
+        states.setdefault(site, set()).add(state)
+    ignored = {"dead", "leaving", "pending", "revoked"}
+    return sorted(site for site, seen in states.items() if seen - ignored == {"offline"})
 
 
 def format_expiry(seconds_left: float) -> str:

@@ -154,16 +154,23 @@ def check_validity(peercert: Mapping[str, object], now: float, floor: float) -> 
     with the reason certificate-early, -late or -unreadable.
     """
     moment = max(now, floor)
+    period = peer_validity(peercert)
+    if moment < period.not_before:
+        raise _validity_error("early", "is not valid until", period.not_before, moment)
+    if moment > period.not_after:
+        raise _validity_error("late", "expired at", period.not_after, moment)
+
+
+def peer_validity(peercert: Mapping[str, object]) -> Validity:
+    """Return the validity period of a peer's certificate; raise `TrustError` if unreadable."""
     try:
-        not_before = _parse_openssl_time(str(peercert["notBefore"]))
-        not_after = _parse_openssl_time(str(peercert["notAfter"]))
+        return Validity(
+            not_before=_parse_openssl_time(str(peercert["notBefore"])),
+            not_after=_parse_openssl_time(str(peercert["notAfter"])),
+        )
     except (KeyError, ValueError) as error:
         problem = "cannot trust the server: its certificate has no readable dates"
         raise TrustError("certificate-unreadable", problem) from error
-    if moment < not_before:
-        raise _validity_error("early", "is not valid until", not_before, moment)
-    if moment > not_after:
-        raise _validity_error("late", "expired at", not_after, moment)
 
 
 def validity(certificate: bytes) -> Validity:

@@ -9,7 +9,7 @@ from edge.api.nodes import Timestamp
 
 
 class CertificateRow(Struct, frozen=True, kw_only=True):
-    """A read-only MQTT certificate that has not expired."""
+    """A read-only MQTT certificate."""
 
     name: str
     serial: Annotated[str, doc("hexadecimal")]
@@ -19,6 +19,7 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
     issued_at: Timestamp
     ends_at: Timestamp
     is_revoked: bool
+    is_expired: bool = False
 
 
 class Certificates(Struct, frozen=True, kw_only=True):
@@ -28,6 +29,10 @@ class Certificates(Struct, frozen=True, kw_only=True):
     """
 
     certificates: tuple[CertificateRow, ...] = ()
+    expired: Annotated[
+        tuple[CertificateRow, ...],
+        doc("expired without being renewed or revoked; not in `certificates`"),
+    ] = ()
 
 
 class RevokedIntegrations(Struct, frozen=True, kw_only=True):

@@ -10,6 +10,7 @@ from edge.names import Counter
 
 ALERT_SUBJECTS_MAX = 100
 """The most affected devices, deployments or sites that one alert lists by name."""
+RESOLVING_SUFFIX = " (resolving)"
 
 
 class AlertRow(Struct, frozen=True, kw_only=True):
@@ -26,6 +27,11 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     ] = ()
     count: Annotated[Counter, doc("total number of affected devices, deployments, …")] = 0
     sites: Annotated[tuple[str, ...], doc(f"up to {ALERT_SUBJECTS_MAX} affected sites")] = ()
+
+    @property
+    def is_resolving(self) -> bool:
+        """Return whether the problem is gone, and the alert ends unless it comes back."""
+        return self.text.endswith(RESOLVING_SUFFIX)
 
 
 class Alerts(Struct, frozen=True, kw_only=True):

@@ -100,6 +100,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     issued_at: Timestamp = 0.0
     deleted: Annotated[bool, doc("whether this revision deletes the deployment")] = False
     is_newest: bool = False
+    is_rolled_back: Annotated[bool, doc("whether its rollout failed or was aborted")] = False
     workloads: Annotated[Counter, doc("number of workloads")] = 0
 
 

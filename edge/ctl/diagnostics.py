@@ -559,8 +559,13 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
     }
     if not counts:
         return
-    refused = (each.text for each in fleet.events if each.kind == "refused")
-    last = [text for text in refused if not text.startswith(f"{REVOKED_DEVICE_REJECTION}:")][-1:]
+    last = [
+        each.text
+        for each in fleet.events
+        if each.kind == "refused"
+        and not each.node  # a device's own rejections are not in the hub's counters
+        and f"{each.subject}: {each.text.partition(':')[0]}" in counts
+    ][-1:]
     total = pluralise(sum(counts.values()), "message")
     text = f"{total} rejected since the hub started ({_list_names(counts)})"
     suffix = "".join(f", the last: {each}" for each in last)

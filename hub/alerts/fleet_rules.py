@@ -5,14 +5,12 @@ from collections.abc import Iterator
 from edge import health_rules
 from edge.health_rules import format_expiry
 from edge.text_utils import join_truncated
-from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.alerts.device_rules import DISK_ALERT_HYSTERESIS
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 from hub.keys.enrolment import IssuedCertificate
 
-MQTT_CERT_WARNING_PERIOD = 14 * DAY
 DEVICE_CERT_WARNING_FRACTION = 0.25
 """Alert when less than this fraction of a device certificate's lifetime is left.
 
@@ -93,7 +91,7 @@ def check_dashboard(snapshot: AlertInput) -> Iterator[DetectedProblem]:
 
 
 def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
-    """Yield device and read-only MQTT certificates that are overdue for renewal."""
+    """Yield device certificates that are overdue for renewal."""
     for device in snapshot.approved_devices:
         newest = _newest_certificate(snapshot, device.name)
         if newest is None:
@@ -109,19 +107,6 @@ def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
                 advice=f"{where}: edge-node status, then journalctl -u edge-node",
                 delay=DEFAULT_ALERT_DELAY,
                 only_sustains=not device.is_reporting,  # it renews when it is back
-            )
-    for subject in sorted(snapshot.view.issued):
-        newest = _newest_certificate(snapshot, subject)
-        if newest is None or not subject.startswith(READ_ONLY_CLIENT_PREFIX):
-            continue
-        left = newest.not_after - snapshot.now
-        if 0.0 < left < min(MQTT_CERT_WARNING_PERIOD, (newest.not_after - newest.issued_at) / 2):
-            name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
-            yield DetectedProblem(
-                kind="certificate-ending",
-                subject=f"dashboard {name}",
-                text=f"the certificate of dashboard {name} {format_expiry(left)}",
-                advice=f"edgectl mqtt certificate {name}",
             )
 
 

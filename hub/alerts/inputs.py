@@ -7,8 +7,10 @@ from msgspec import Struct, field
 from edge.api.blobs import ImageStore
 from edge.api.hub import HubStorage
 from edge.names import NodeName
+from edge.tls import Validity
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
+from hub.keys.links import ShareLink
 from hub.rollouts.manager import RolloutState
 from hub.store.state import FleetView
 from hub.upgrades.models import UpgradePlan
@@ -41,6 +43,9 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     """Receiver name → the error of its last delivery."""
     dashboard_problem: str = ""
     """Why the hub cannot open the shared dashboard's port."""
+    server_certificates: Mapping[str, Validity] = field(default_factory=dict)
+    """The certificates that the hub cannot renew by itself, by their owner."""
+    share_links: tuple[ShareLink, ...] = ()
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()

@@ -192,4 +192,6 @@ def summarise_alert(
     if len(subjects) == 1 and len(problems) == 1:
         return problems[0].text, problems[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
+    if kind == "certificate-ending" and problems:  # `doctor` knows most only from this alert
+        advice = problems[0].advice or advice
     return f"{len(subjects)} {summary}: {join_truncated(subjects)}", advice

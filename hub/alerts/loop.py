@@ -17,12 +17,13 @@ from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
 from edge.text_utils import join_truncated
-from hub.alerts import inputs, lifecycle, rules
+from hub.alerts import inputs, lifecycle, rules, storage
 from hub.alerts.inputs import AlertInput, HourlyCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.intake.writer import StateWriter
+from hub.keys import links
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 from hub.store.storage_status import read_storage_status
@@ -71,7 +72,7 @@ class AlertEvaluator(Struct, kw_only=True):
         """Load the stored alerts; start with none if they are corrupt."""
         encoded = self.writer.get_db_metadata(ALERTS_DB_KEY) or "{}"
         try:
-            stored = msgspec.json.decode(encoded, type=AlertList)
+            stored = storage.decode_alerts(encoded)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
             problem = "cannot read stored alerts; starting with no alerts"
             self.writer.emit_event("damaged", ALERTS_DB_KEY, problem)
@@ -89,7 +90,7 @@ class AlertEvaluator(Struct, kw_only=True):
             self._notify()
         # After a failed write, only another write shows whether the database works again.
         if self.has_unsaved_changes or self.writer.database.write_error:
-            meta = {ALERTS_DB_KEY: msgspec.json.encode(self.published).decode(), **self.enqueue(())}
+            meta = {ALERTS_DB_KEY: storage.encode_alerts(self.published), **self.enqueue(())}
             await self.writer.database.commit(WriteBatch(meta=meta))
             self.has_unsaved_changes = False
 
@@ -167,6 +168,10 @@ class AlertEvaluator(Struct, kw_only=True):
             config_problem=self.config_problem(),
             failing_receivers=self.failing_receivers(),
             dashboard_problem=self.writer.dashboard_problem,
+            server_certificates=self.writer.server_certificates,
+            share_links=links.decode_share_links(
+                self.writer.get_db_metadata(links.SHARE_LINKS_DB_KEY)
+            ),
             clock_skews={name: self._clock_skew(name) for name in names},
             maintenance_sites=frozenset(state.ledger.quiet(now)),
         )

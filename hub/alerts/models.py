@@ -7,9 +7,9 @@ from typing import Literal
 
 import msgspec
 
-from edge.api.alerts import ALERT_SUBJECTS_MAX, AlertRow
+from edge.api.alerts import ALERT_SUBJECTS_MAX, RESOLVING_SUFFIX, AlertRow
 
-AlertKind = Literal[
+OriginalAlertKind = Literal[
     "device-gone",
     "work-unplaced",
     "disk-filling",
@@ -34,6 +34,10 @@ AlertKind = Literal[
     "upgrade-failed",
     "upgrade-stuck",
     "replication-lag",
+]
+"""The kinds that release 0.3.0 can load from the database. Add new kinds to `AlertKind` only."""
+AlertKind = Literal[
+    OriginalAlertKind,
     "volume-vanished",
     "device-degraded",
 ]
@@ -90,7 +94,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return AlertRow(
             id=self.id,
             kind=self.kind,
-            text=f"{self.text} (resolving)" if self.is_resolving else self.text,
+            text=self.text + RESOLVING_SUFFIX if self.is_resolving else self.text,
             advice=self.advice,
             began_at=self.began_at,
             ended_at=self.ended_at,

@@ -6,6 +6,7 @@ from msgspec import structs
 
 from hub.alerts import (
     device_rules,
+    expiry_rules,
     fleet_rules,
     replication_rules,
     signing_key_rules,
@@ -23,6 +24,9 @@ HUB_RULES: tuple[Rule, ...] = (
     fleet_rules.check_notification_config,
     fleet_rules.check_receivers,
     fleet_rules.check_dashboard,
+    expiry_rules.check_server_certificates,
+    expiry_rules.check_mqtt_certificates,
+    expiry_rules.check_share_links,
 )
 """The rules that need no information from devices."""
 STARTUP_RULES: tuple[Rule, ...] = (
@@ -63,6 +67,7 @@ RULES: tuple[Rule, ...] = (
     device_rules.check_degraded_devices,
     fleet_rules.check_certificate_expiry,
     fleet_rules.check_operator_keys,
+    expiry_rules.check_join_tokens,
     signing_key_rules.check_restricted_keys,
     signing_key_rules.check_lapsed_signers,
     fleet_rules.check_stuck_rollouts,

@@ -38,8 +38,9 @@ class DashboardLinkRoutes(Struct):
 
     async def list(self, _request: Request) -> Response:
         """List the valid dashboard share links."""
-        rows = links.share_link_rows(self._valid_links(), self._writer.state.ledger)
-        return requests.as_json(Links(links=rows))
+        rows = links.share_link_rows(self._retained_links(), self._writer.state.ledger)
+        now = self._writer.clock()
+        return requests.as_json(Links(links=tuple(row for row in rows if row.ends_at > now)))
 
     async def create(self, request: Request) -> Response:
         """Create a dashboard share link. Its URL is returned only in this response."""
@@ -73,26 +74,31 @@ class DashboardLinkRoutes(Struct):
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
 
-    def _valid_links(self) -> tuple[ShareLink, ...]:
+    def _retained_links(self) -> tuple[ShareLink, ...]:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
-        return links.valid_share_links(stored, self._writer.state.ledger, self._writer.clock())
+        return links.retained_share_links(stored, self._writer.state.ledger, self._writer.clock())
 
     def _add(self, link: ShareLink) -> str:
-        """Return the encoded list of valid dashboard links, with this link added."""
-        valid = self._valid_links()
-        if any(each.name == link.name for each in valid):
+        """Return the encoded links with this one, which replaces an expired link of its name."""
+        kept = [
+            e for e in self._retained_links() if e.name != link.name or e.ends_at > link.made_at
+        ]
+        if any(each.name == link.name for each in kept):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
             raise RequestError(HTTP_CONFLICT, "conflict", problem)
-        if len(valid) >= links.SHARE_LINKS_MAX:
-            problem = f"there are {len(valid)} dashboard links already; revoke some"
+        expired = [each for each in kept if each.ends_at <= link.made_at]
+        if expired and len(kept) >= links.SHARE_LINKS_MAX:
+            kept.remove(min(expired, key=lambda each: each.ends_at))
+        if len(kept) >= links.SHARE_LINKS_MAX:
+            problem = f"there are {len(kept)} dashboard links already; revoke some"
             raise RequestError(HTTP_BAD_REQUEST, "too-many", problem)
-        return links.encode_share_links((*valid, link))
+        return links.encode_share_links((*kept, link))
 
     def _drop(self, name: str) -> str:
-        """Return the encoded list of valid dashboard links, without the named link."""
-        valid = self._valid_links()
-        remaining = [each for each in valid if each.name != name]
-        if len(remaining) == len(valid):
+        """Return the encoded list of dashboard links, without the named link."""
+        kept = self._retained_links()
+        remaining = [each for each in kept if each.name != name]
+        if len(remaining) == len(kept):
             raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
         return links.encode_share_links(remaining)
 
@@ -125,10 +131,12 @@ class CertificateRoutes(Struct):
     writer: StateWriter
 
     async def list(self, _request: Request) -> Response:
-        """List the read-only MQTT certificates that have not expired."""
+        """List the read-only MQTT certificates."""
         async with self.writer.committed_state() as state:
-            rows = state.viewers.rows(state.issued, state.ledger, self.writer.clock())
-        return requests.as_json(Certificates(certificates=rows))
+            now = self.writer.clock()
+            rows = state.viewers.rows(state.issued, state.ledger, now)
+            expired = state.viewers.expired_rows(state.issued, state.ledger, now)
+        return requests.as_json(Certificates(certificates=rows, expired=expired))
 
     async def revoke(self, request: Request) -> Response:
         """Revoke all read-only MQTT certificates that have the given name; idempotent."""

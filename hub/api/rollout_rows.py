@@ -97,6 +97,7 @@ def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revi
             issued_at=document.issued_at,
             deleted=not isinstance(document, Deployment),
             is_newest=document.version == newest,
+            is_rolled_back=(name, document.version) in history.rolled_back,
             workloads=len(document.workloads) if isinstance(document, Deployment) else 0,
         )
         for document in documents

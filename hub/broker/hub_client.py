@@ -222,6 +222,8 @@ class HubMqttClient:
 
     def _verify_certificate(self, certificate: object) -> None:
         if isinstance(certificate, dict):
+            if not self.settings.has_builtin_broker:
+                self.writer.server_certificates["external broker"] = tls.peer_validity(certificate)
             floor = self.writer.state.ledger.floor
             tls.check_validity(certificate, self.writer.clock(), floor)
 

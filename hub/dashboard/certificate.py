@@ -10,11 +10,12 @@ import socket
 import ssl
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from edge import files, tls
-from edge.errors import ConfigError
+from edge.errors import ConfigError, StoreError, WireError
 from hub.api import server
 from hub.api.server import AsgiApplication
 from hub.settings import Settings
@@ -37,12 +38,26 @@ def install_certificate(folder: Path, certificate: Path, key: Path, now: float) 
     """
     _load(_context(), certificate, key)
     contents = {each: files.read(each, at_most=PEM_MAX_BYTES) or b"" for each in (certificate, key)}
-    expires_at = tls.validity(contents[certificate]).not_after
+    expires_at = _leaf_validity(contents[certificate]).not_after
     if expires_at <= now:
         raise ConfigError(f"cannot use {certificate}: it has expired; renew it first")
     files.write(folder / PRIVATE_KEY_FILE, contents[key])
     files.write(folder / CERTIFICATE_FILE, contents[certificate])
     return expires_at
+
+
+def installed_validity(folder: Path) -> tls.Validity | None:
+    """Return the validity period of the installed certificate, or None if it is unreadable."""
+    with suppress(ConfigError, WireError, StoreError):
+        return _leaf_validity(files.read(folder / CERTIFICATE_FILE, at_most=PEM_MAX_BYTES) or b"")
+    return None
+
+
+def _leaf_validity(chain: bytes) -> tls.Validity:
+    """Return the validity of a chain's first certificate; raise `WireError` if unreadable."""
+    first, footer, _ = chain.partition(ssl.PEM_FOOTER.encode())
+    _, header, body = first.partition(ssl.PEM_HEADER.encode())
+    return tls.validity(header + body + footer)
 
 
 async def serve_with_tls(

@@ -36,7 +36,15 @@ class DashboardService:
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
         guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
         counters = self._writer.backlog.counters
-        await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watch_expiry(settings))
+            await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
+
+    async def _watch_expiry(self, settings: Settings) -> None:
+        while True:
+            if validity := certificate.installed_validity(settings.state):
+                self._writer.server_certificates["shared dashboard"] = validity
+            await asyncio.sleep(certificate.RELOAD_INTERVAL)
 
     def _set_problem(self, problem: str) -> None:
         self._writer.dashboard_problem = problem

@@ -13,6 +13,8 @@ HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
 """Revisions kept per deployment, including deletion records."""
 TEMPORARY_HISTORY_LIMIT = 2
 """Revisions from `deploy --watch` that are kept in addition."""
+RevisionSet = frozenset[tuple[str, int]]
+"""Pairs of a deployment's name and a revision number."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,7 +28,7 @@ class SignedRevision:
 
 @dataclass(slots=True)
 class RevisionHistory:
-    """The recent signed revisions of each deployment; only `put` modifies the history."""
+    """The recent signed revisions of each deployment; only `put` adds and drops them."""
 
     by_deployment: dict[str, dict[int, SignedRevision]] = field(default_factory=dict)
     handovers: dict[str, tuple[int, ...]] = field(default_factory=dict)
@@ -35,6 +37,8 @@ class RevisionHistory:
     A device or operator that missed the second rejects all that the scope signs, so it is never
     pruned. The first is kept so that a restarted hub finds the handover again.
     """
+    rolled_back: RevisionSet = frozenset()
+    """The revisions whose rollout failed or was aborted (`hub.rollouts.outcomes`)."""
 
     def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
         """Add an accepted revision and drop the oldest ones."""

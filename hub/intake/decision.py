@@ -23,12 +23,13 @@ from hub.autoscaling import autoscaler
 from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
+from hub.fleet.revisions import RevisionSet
 from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges, CurrentPlacement, DesiredPlacement
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
 from hub.placement.site_plans import FailoverPlanUpdate
-from hub.rollouts import empty_waves, health_reports, manager, secret_rotation, units
+from hub.rollouts import empty_waves, health_reports, manager, outcomes, secret_rotation, units
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.rollouts.secret_rotation import Rotation, RotationInput
@@ -55,6 +56,8 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The state of each rollout, by deployment."""
     rollout_records: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """The rollout records that changed and must be stored."""
+    rolled_back: RevisionSet | None = None
+    """All revisions that were rolled back, if they changed and must be stored."""
     evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The signed health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
@@ -139,6 +142,7 @@ def compute_scheduling_decision(
         deployments=targets.deployments,
         rollout_states=states,
         rollout_records=_changed(state.rollout_records, records) if states else {},
+        rolled_back=outcomes.update_rolled_back(state.cache.history, records, targets.deployments),
         evidence=evidence,
         new_evidence=_changed(state.evidence, evidence),
         upgrade=upgrade,
@@ -166,6 +170,8 @@ def apply_scheduling_decision(
     state.slot_owners.update(decision.plan.slot_owners)
     state.placed = dict(decision.deployments)
     state.rollout_records.update(decision.rollout_records)
+    if decision.rolled_back is not None:
+        state.cache.history.rolled_back = decision.rolled_back
     state.rollout_states = decision.rollout_states
     state.evidence = dict(decision.evidence)
     state.rotations = decision.rotations

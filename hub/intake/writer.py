@@ -17,7 +17,7 @@ from typing import Unpack
 
 from msgspec import Struct, structs
 
-from edge import envelope
+from edge import envelope, tls
 from edge.api.alerts import Alerts
 from edge.api.blobs import ImageStore
 from edge.api.hub import HubRow, Result
@@ -40,7 +40,7 @@ from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
-from hub.rollouts import health_reports, manager, secret_rotation
+from hub.rollouts import health_reports, manager, outcomes, secret_rotation
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch
@@ -78,6 +78,8 @@ class StateWriter:
         """The current alerts, as last evaluated by `hub.alerts`."""
         self.dashboard_problem = ""
         """Why the shared dashboard's port cannot be opened, or ""."""
+        self.server_certificates = {"fleet CA": tls.validity(hub_keys.ca_pem)}
+        """The certificates in use that the hub cannot renew by itself, for the alerts."""
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
         self.blobs = blob_store.BlobStore(str(hub_keys.folder / blob_store.FOLDER))
@@ -330,7 +332,8 @@ class StateWriter:
         signed = self._sign_outside_loop(decided) if decided else ()
         batch = _batch(decided, signed, now, bundle.accepted_documents, issued)
         if bundle.has_dashboard_client_grant:
-            batch = replace(batch, meta=self.state.viewers.encode_requesters(self.state.issued))
+            requesters = self.state.viewers.encode_requesters(self.state.issued)
+            batch = replace(batch, meta={**batch.meta, **requesters})
         await self.database.commit(records.keep_handovers(batch, self.state.cache.history))
         self._meta.update(batch.meta)
         if bundle.first_refusal:
@@ -490,6 +493,7 @@ def _batch(
         rollouts=decided.rollout_records if decided else {},
         evidence=decided.new_evidence if decided else {},
         certificates=issued,
+        meta=outcomes.encode_rolled_back(decided.rolled_back) if decided else {},
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from edge.api.links import LinkRow, LinkScope
+from edge.health_rules import SHORT_LIFETIME_MAX
 from edge.trust import Ledger
 from edge.web import pages
 from hub.keys import readers
@@ -32,6 +33,11 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
     """The public key of the operator who created the link."""
     made_at: float
     ends_at: float
+
+    @property
+    def is_long_lived(self) -> bool:
+        """Return whether the link's expiry raises an alert."""
+        return self.ends_at > self.made_at + SHORT_LIFETIME_MAX
 
 
 def decode_share_links(text: str) -> tuple[ShareLink, ...]:
@@ -56,9 +62,16 @@ def valid_share_links(
     links: Sequence[ShareLink], ledger: Ledger, now: float
 ) -> tuple[ShareLink, ...]:
     """Return the dashboard share links that currently grant access, sorted by name."""
+    return tuple(each for each in retained_share_links(links, ledger, now) if each.ends_at > now)
+
+
+def retained_share_links(
+    links: Sequence[ShareLink], ledger: Ledger, now: float
+) -> tuple[ShareLink, ...]:
+    """Return the valid links, and the expired ones that raise an alert until they are revoked."""
     keys = readers.fleet_wide_operator_keys(ledger)
-    valid = (each for each in links if each.ends_at > now and each.key in keys)
-    return tuple(sorted(valid, key=lambda each: each.name))
+    kept = (e for e in links if e.key in keys and (e.ends_at > now or e.is_long_lived))
+    return tuple(sorted(kept, key=lambda each: each.name))
 
 
 def find_share_link(links: Sequence[ShareLink], secret: str) -> ShareLink | None:

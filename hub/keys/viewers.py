@@ -72,17 +72,25 @@ class ReadOnlyCertificates(Struct, kw_only=True):
         self, issued: CertificatesBySubject, ledger: Ledger, now: float
     ) -> tuple[CertificateRow, ...]:
         """Return the unexpired certificates for the API."""
-        return tuple(
-            CertificateRow(
-                name=each.subject.removeprefix(READ_ONLY_CLIENT_PREFIX),
-                serial=f"{each.serial:x}",
-                operators=self._operators(each, ledger),
-                issued_at=each.issued_at,
-                ends_at=each.not_after,
-                is_revoked=self.is_revoked(each, ledger),
-            )
-            for each in read_only_certificates(issued)
-            if each.not_after > now
+        certificates = read_only_certificates(issued)
+        return tuple(self._row(each, ledger, now) for each in certificates if each.not_after > now)
+
+    def expired_rows(
+        self, issued: CertificatesBySubject, ledger: Ledger, now: float
+    ) -> tuple[CertificateRow, ...]:
+        """Return the certificates that expired without being renewed or revoked."""
+        rows = (self._row(each, ledger, now) for each in newest_read_only_certificates(issued))
+        return tuple(row for row in rows if row.is_expired and not row.is_revoked)
+
+    def _row(self, certificate: IssuedCertificate, ledger: Ledger, now: float) -> CertificateRow:
+        return CertificateRow(
+            name=certificate.subject.removeprefix(READ_ONLY_CLIENT_PREFIX),
+            serial=f"{certificate.serial:x}",
+            operators=self._operators(certificate, ledger),
+            issued_at=certificate.issued_at,
+            ends_at=certificate.not_after,
+            is_revoked=self.is_revoked(certificate, ledger),
+            is_expired=certificate.not_after <= now,
         )
 
     def _operators(self, certificate: IssuedCertificate, ledger: Ledger) -> tuple[str, ...]:
@@ -99,6 +107,12 @@ def read_only_certificates(issued: CertificatesBySubject) -> list[IssuedCertific
     """Return the read-only MQTT certificates, sorted by subject."""
     subjects = sorted(filter(is_read_only_subject, issued))
     return [each for subject in subjects for each in issued[subject]]
+
+
+def newest_read_only_certificates(issued: CertificatesBySubject) -> list[IssuedCertificate]:
+    """Return the certificate of each read-only MQTT client that expires last."""
+    groups = (issued[subject] for subject in sorted(filter(is_read_only_subject, issued)))
+    return [max(group, key=lambda each: each.not_after) for group in groups if group]
 
 
 def add_revoked_keys(stored: str, revoked: Iterable[IssuedCertificate]) -> str:

@@ -29,6 +29,7 @@ from edge.documents import kinds
 from edge.errors import StoreError
 from edge.events.query import EventFilter
 from edge.names import Slot
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.fleet import revisions
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
@@ -217,10 +218,18 @@ class Database:
         return tuple(IssuedCertificate(**{**row, "serial": int(row["serial"], 16)}) for row in rows)
 
     def delete_expired_certificates(self, before: float) -> None:
-        """Delete the certificates that expired before a time; the CRL no longer needs them."""
+        """Delete the certificates that expired before a time; the CRL no longer needs them.
+
+        The last one of each read-only MQTT client stays, for the alert about its expiry.
+        """
+        other = CERTIFICATES.alias()
+        is_renewed = sa.exists().where(
+            other.c.subject == CERTIFICATES.c.subject, other.c.not_after > CERTIFICATES.c.not_after
+        )
+        is_device = ~CERTIFICATES.c.subject.startswith(READ_ONLY_CLIENT_PREFIX)
         is_expired = CERTIFICATES.c.not_after < before
         with self.engine.transaction("write") as connection:
-            connection.execute(sa.delete(CERTIFICATES).where(is_expired))
+            connection.execute(sa.delete(CERTIFICATES).where(is_expired, is_device | is_renewed))
 
     def events(
         self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER

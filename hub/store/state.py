@@ -30,7 +30,7 @@ from hub.keys.viewers import ReadOnlyCertificates
 from hub.placement.assignments import ReplicaOwner
 from hub.placement.gateways import RelayAddress
 from hub.placement.moves import DeploymentsToSchedule
-from hub.rollouts import manager
+from hub.rollouts import manager, outcomes
 from hub.rollouts.health_reports import (
     HealthReportSources,
     RolloutHealthReports,
@@ -337,6 +337,8 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
         _replay_report(state, row)
     state.slot_owners = dict(snapshot.slot_owners)
     state.rollout_records = {name: _reset_timers(each) for name, each in snapshot.rollouts.items()}
+    rolled_back = snapshot.meta.get(outcomes.ROLLED_BACK_META_KEY, "")
+    state.cache.history.rolled_back = outcomes.decode_rolled_back(rolled_back)
     state.evidence = dict(snapshot.evidence)
     state.issued = {}
     for issued in snapshot.certificates:

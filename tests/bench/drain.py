@@ -161,7 +161,7 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
             BacklogEntry(
                 name,
                 aggregation.window_from_sample(
-                    values, number * loop.BACKLOG_AGGREGATION_WINDOW, 900.0
+                    values, number * loop.BACKLOG_WRITE_INTERVAL, 900.0
                 ),
             )
             for number in range(1000)

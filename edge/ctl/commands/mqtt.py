@@ -41,13 +41,16 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
 @mqtt.command("list")
 @global_options
 def list_certificates(opts: GlobalOptions) -> None:
-    """List the certificates that have not expired."""
+    """List the certificates.
+
+    An expired certificate is listed until it is renewed or revoked.
+    """
     with open_fleet(opts.context) as fleet:
         certificates = fleet.hub.list_mqtt_certificates()
     rows = (
         (
             each.name,
-            "revoked" if each.is_revoked else "valid",
+            "revoked" if each.is_revoked else "expired" if each.is_expired else "valid",
             ", ".join(each.operators) or "unknown",
             tables.format_time(each.ends_at),
         )

@@ -215,6 +215,8 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     else:
         old = load(newest, undo.revision_to_restore(newest, rows, to))
     number = old.version
+    if any(row.version == number and row.is_rolled_back for row in rows):
+        terminal.print_message(f"warning: revision {number} of {name} was rolled back before")
     workloads = undo.workloads_to_restore(newest, old, keep_overrides=to is None)
     terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import workload_health
-from edge.api.alerts import AlertRow
+from edge import health_rules, workload_health
+from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output import tables
@@ -84,8 +84,13 @@ def summarise(snapshot: FleetSnapshot) -> Overview:
     )
     rollouts = _sort(filter(None, items))
     alerts = tuple(
-        Item(name=row.kind, state="active", ok=False, detail=row.text)
-        for row in reversed(snapshot.alerts)
+        Item(
+            name=row.kind,
+            state="resolving" if row.is_resolving else "active",
+            ok=False,
+            detail=row.text.removesuffix(RESOLVING_SUFFIX),
+        )
+        for row in sorted(snapshot.alerts, key=lambda row: (row.is_resolving, -row.began_at))
     )
     problems = tuple(_problems(snapshot))
     return Overview(
@@ -155,6 +160,9 @@ def _problems(snapshot: FleetSnapshot) -> Iterator[Item]:
         if finding.level == "problem" and finding.subject not in IGNORED_FINDING_SUBJECTS:
             state = "unreachable" if finding.subject == "broker" else "problem"
             yield Item(name=finding.subject, state=state, ok=False, detail=finding.text)
+    for site in health_rules.unreachable_sites((row.site, row.state) for row in snapshot.nodes):
+        detail = "power or uplink; its replicas may be down"
+        yield Item(name=f"site {site}", state="unreachable", ok=False, detail=detail)
 
 
 def _device(row: NodeRow) -> Item:

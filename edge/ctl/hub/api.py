@@ -390,11 +390,12 @@ class HubClient:
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
 
     def list_mqtt_certificates(self) -> tuple[CertificateRow, ...]:
-        """Return the read-only MQTT certificates that have not expired."""
+        """Return the read-only MQTT certificates, with those that expired unrenewed."""
         reply = self._get_raw("/v1/certificates")
         if reply.status == HTTP_NOT_FOUND:
             raise _too_old("MQTT certificates")
-        return _decode(reply, Certificates).certificates
+        listed = _decode(reply, Certificates)
+        return (*listed.certificates, *listed.expired)
 
     def revoke_certificates(self, name: str) -> None:
         """Revoke every MQTT certificate that was issued to the named client."""

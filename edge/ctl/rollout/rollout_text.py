@@ -203,7 +203,12 @@ def _revision(
     row: Revision, notes: Mapping[int, str], signer: str, images: Mapping[int, str]
 ) -> tuple[str, ...]:
     override = notes.get(row.version, "")
-    flags = {override: bool(override), "deleted": row.deleted, "newest": row.is_newest}
+    flags = {
+        "rolled back": row.is_rolled_back,
+        override: bool(override),
+        "deleted": row.deleted,
+        "newest": row.is_newest,
+    }
     note = ", ".join(flag for flag, is_set in flags.items() if is_set)
     workloads = str(row.workloads) if not row.deleted else ""
     signed_at = tables.format_time(row.issued_at)

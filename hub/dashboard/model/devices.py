@@ -39,7 +39,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
     reason: str
     """An explanation of why the device is in its current state."""
     since: float
-    """When the hub last heard from the device, or learnt that it disconnected."""
+    """When the hub, or a neighbour of a failed device, last heard from the device."""
     labels: Mapping[str, str]
     """The labels that the operator set."""
     replicas: tuple[ReplicaSummary, ...] = ()
@@ -136,7 +136,7 @@ def natural_sort_key(name: str) -> tuple[str | int, ...]:
 def as_sentence(reason: str) -> str:
     """Format a status reason as a sentence; a name at its start is not capitalised."""
     first = reason.partition(" ")[0]
-    is_name = "-" in first or any(each.isdigit() for each in first)
+    is_name = "-" in first or "/" in first or any(each.isdigit() for each in first)
     text = reason if is_name else reason[:1].upper() + reason[1:]
     return text if text.endswith((".", "…")) or not text else f"{text}."
 

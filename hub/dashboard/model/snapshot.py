@@ -7,7 +7,7 @@ something changes, within a time budget.
 from collections.abc import Mapping, Sequence
 from datetime import UTC, tzinfo
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
@@ -82,6 +82,9 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
     specs, states = state.ledger.deployments, devices.device_states(view.fleet)
     slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
     plan = state.plan_upgrade(view.fleet.statuses, now) if state.ledger.upgrade else None
+    upgrades = plan.progress.devices if plan else ()
+    summaries = devices.summarise_devices(view.fleet, states, slots, upgrades)
+    failed = failures.find_failures(extras.events)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
         taken_at=now,
@@ -89,15 +92,30 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         known_at=liveness_known_at(state.ledger, state.device_liveness_data),
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
-        devices=devices.summarise_devices(
-            view.fleet, states, slots, plan.progress.devices if plan else ()
-        ),
+        devices=_with_last_contact(summaries, failed, extras.metrics, now),
         replicas=slots,
         deployments=deployments.summarise_deployments(specs, slots.values(), state.rollout_states),
         jobs=jobs.summarise_jobs(specs, slots.values()),
-        failures=failures.find_failures(extras.events),
+        failures=failed,
         tokens=enrolment.join_token_rows(state.ledger),
         maintenance=state.ledger.quiet(now),
         active_relay_ports=state.active_relay_ports,
         rollouts=view,
     )
+
+
+def _with_last_contact(
+    summaries: Mapping[str, DeviceSummary],
+    failed: Sequence[DeviceFailure],
+    metrics: MetricsHistory | None,
+    now: float,
+) -> dict[str, DeviceSummary]:
+    """Date each lost device by its last heartbeat or metrics; an idle device rarely reports."""
+    heartbeats = {each.peer: each.at for each in reversed(failed) if each.at <= now}
+    updated = dict(summaries)
+    for name, device in summaries.items():
+        if device.state in {"dead", "offline"}:
+            measured_at = metrics.last_measured_at(name) if metrics else 0.0
+            since = max(device.since, measured_at, heartbeats.get(name, 0.0))
+            updated[name] = structs.replace(device, since=since)
+    return updated

@@ -258,6 +258,8 @@ def _labelled_revisions(
             yield revision, None, "deleted"
         elif revision.version == row.version:
             yield revision, *labels.get(row.phase, ("busy", "rolling out"))
+        elif revision.is_rolled_back:
+            yield revision, "warning", "rolled back"
         elif revision.version == row.fallback:
             yield revision, "ok", "rollback target"
         else:

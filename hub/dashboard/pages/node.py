@@ -129,7 +129,7 @@ def _replicas(
             replica=replica,
             node="" if is_here else row.node,
             where=where if is_here else strip_site_prefix(row.node, device.site),
-            logs=f"edgectl logs {replica.workload}",
+            logs=f"edgectl logs {replica.workload} -l name={row.node}",
             downtime=clock.age(device.since) if is_down else downtime,
         )
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.api.alerts import AlertRow
+from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import WORST_FIRST, Badge
 from hub.dashboard.model.devices import (
@@ -27,7 +27,7 @@ from hub.dashboard.parts.times import TimeFormatter
 
 SITE_OUTAGE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
-DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
+DEVICE_OFFLINE_TEXT = "The device is unreachable. Check its power and network."
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the "Needs attention" list omits, as it already shows the same problems."""
 DEPLOYMENT_ALERT_KINDS = frozenset(
@@ -198,7 +198,7 @@ def _degraded(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
 
 
 def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
-    sizes = Counter(each.site for each in devices)
+    sizes = Counter(each.site for each in devices if each.state != "revoked")
     offline = (each for each in devices if each.state == "offline")
     for site, group in group_by_site(offline):
         times = [each.since for each in group]
@@ -209,11 +209,11 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             text = brief = DEVICE_OFFLINE_TEXT
         elif len(group) == sizes[site]:
             title = f"{site} is offline"
-            cause = "most likely the site's uplink is down. They keep running on their own."
+            cause = "the site has lost power or its uplink. Its replicas may be down."
             text = f"All {len(group)} devices went offline{at_once}: {cause}"
-            brief = "Most likely the site's uplink is down."
+            brief = "The site has lost power or its uplink."
         else:
-            text = brief = "The devices are unreachable. They keep their last configuration."
+            text = brief = "The devices are unreachable. Check their power and network."
         at, names = max(times), _names(group)
         yield AttentionItem(
             badge="offline", title=title, href=href, at=at, text=text, brief=brief, devices=names
@@ -333,7 +333,15 @@ def _devices(alert: AlertRow) -> set[str]:
 
 
 def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
-    title, _, more = alert.text.partition(": ")
+    title, _, more = alert.text.removesuffix(RESOLVING_SUFFIX).partition(": ")
+    if alert.is_resolving:
+        return AttentionItem(
+            badge="busy",
+            title=f"Resolving: {title}",
+            href=_href(alert, snapshot),
+            at=alert.began_at,
+            text="The problem is gone. The alert ends unless it comes back.",
+        )
     return AttentionItem(
         badge="down" if alert.kind in {"workload-down", "hub-write-failed"} else "warning",
         title=_capitalise(alert, title),

@@ -14,25 +14,43 @@ NAME_PATTERN = re.compile(r"[a-z0-9-]+")
 EVENT_BADGES: Mapping[str, Badge] = {
     "accepted": "busy",
     "alarm": "warning",
+    "alert": "warning",
     "bad": "warning",
+    "behind": "warning",
+    "brake": "warning",
     "cut": "warning",
     "damaged": "warning",
+    "data-left-behind": "warning",
     "dead": "down",
     "disconnected": "isolated",
+    "doubted": "warning",
     "failed": "warning",
+    "failing": "warning",
+    "homeless": "down",
     "leaving": "inactive",
     "lost": "offline",
     "moved": "warning",
+    "orphan": "warning",
+    "paused": "warning",
     "refused": "warning",
+    "restarted": "warning",
     "revoked": "inactive",
     "rollout": "busy",
+    "rotation failed": "warning",
+    "session lost": "warning",
     "silent": "offline",
     "suspect": "offline",
     "takeover": "warning",
     "trial": "busy",
+    "unhealthy": "warning",
+    "unknown": "offline",
     "unplaced": "down",
     "unplanned": "warning",
+    "unpublished": "warning",
+    "untold": "warning",
+    "upgrade failed": "warning",
     "weak": "warning",
+    "went back": "warning",
 }
 """Event kind → badge. Kinds that are not listed are "ok"."""
 
@@ -41,6 +59,8 @@ def event_badge(event: Event) -> Badge:
     """Return the status badge of an event."""
     if event.kind == "run" and event.outcome != "done":
         return "warning"
+    if event.kind == "alert" and event.text.partition(":")[0].endswith(" ended"):
+        return "ok"
     return EVENT_BADGES.get(event.kind, "ok")
 
 
@@ -58,7 +78,8 @@ def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[Device
     for event in events:
         is_named = node in {event.node, event.peer} or node in NAME_PATTERN.findall(event.subject)
         if is_named:
-            key = (event.kind, event.slot or event.peer, int(event.at // DEDUPLICATION_WINDOW))
+            about = event.text if event.kind == "alert" else event.slot or event.peer
+            key = (event.kind, about, int(event.at // DEDUPLICATION_WINDOW))
             groups.setdefault(key, []).append(event)
     newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
     return tuple(

@@ -1,12 +1,14 @@
 """The one-sentence summary of fleet health, based only on what the hub knows."""
 
+from collections.abc import Sequence
 from math import isinf
 
 from msgspec import Struct
 
+from edge import health_rules
 from edge.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import is_or_are
+from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import format_duration
 
@@ -46,16 +48,31 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     unreachable = sum(badges.get(each, 0) for each in UNREACHABLE_BADGES)
     text = _replica_summary(badges, unreachable, down, expected)
     if isinf(snapshot.listens_since) or all(each.badge == "offline" for each in devices):
-        text = "The hub has no contact with any device. They may still be running."
+        text = (
+            "The hub has no contact with any device. Check their power and uplink, and the broker."
+        )
         return FleetHeadline(title="All devices are offline.", text=text, tab="all offline")
     if down > expected:
         left, total = down - expected, pluralise(len(snapshot.replicas), "replica")
         title = f"{left} of {total} {is_or_are(left)} down."
         return FleetHeadline(title=title, text=text, tab=f"{left} down")
-    title = "No replicas are down."
+    if unknown := _unreachable_headline(snapshot, devices):
+        return FleetHeadline(title=unknown, text=text, tab="unreachable")
+    is_all_known = not down and not badges.get("offline")
+    title = "No replicas are down." if is_all_known else "No replicas are down outside maintenance."
     if snapshot.pending_devices:
         title += f" {pluralise(len(snapshot.pending_devices), 'device')} awaiting approval."
     return FleetHeadline(title=title, text=text, tab="healthy")
+
+
+def _unreachable_headline(snapshot: DashboardSnapshot, devices: Sequence[DeviceSummary]) -> str:
+    """Name the sites or count the replicas whose state the hub does not know; "" for none."""
+    watched = [e for e in devices if e.site not in snapshot.maintenance]
+    if sites := health_rules.unreachable_sites((each.site, each.state) for each in watched):
+        subject = sites[0] if len(sites) == 1 else f"{len(sites)} sites"
+        return f"{subject} {is_or_are(len(sites))} unreachable: power or uplink."
+    unknown = sum(each.badge == "offline" for device in watched for each in device.replicas)
+    return f"The state of {pluralise(unknown, 'replica')} is unknown." if unknown else ""
 
 
 def missing_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[WarningBanner, ...]:

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from edge.model import Neighbour
 from edge.names import NodeName, replica_of
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.fleet.devices import DeviceStatus
@@ -20,6 +20,8 @@ LABEL_OFFSET_BESIDE, LABEL_OFFSET_ABOVE, LABEL_OFFSET_BELOW = 15.0, 20.0, 27.0
 """Pixels between a device's dot and its label."""
 ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
 """A failover arrow's curvature, distance from the device dots, and head size, in pixels."""
+ARROW_LABEL_MAX = 11
+"""The characters that fit between an arrow and the edge of the diagram."""
 REACHABLE_LINK_STATES = frozenset({"yes", "through others"})
 
 MeshLinks = Mapping[tuple[str, str], str]
@@ -161,7 +163,10 @@ def _arrows(failure: DeviceFailure, dots: Mapping[str, DeviceDot]) -> Iterator[F
         taken.setdefault(move.node, []).append(replica_of(move.slot))
     for node, replicas in sorted(taken.items()):
         if failure.peer in dots and node in dots:
-            yield _arrow(dots[failure.peer], dots[node], join_truncated(replicas))
+            label = join_truncated(replicas)
+            if len(label) > ARROW_LABEL_MAX:
+                label = pluralise(len(replicas), "replica")
+            yield _arrow(dots[failure.peer], dots[node], label)
 
 
 def _arrow(source: DeviceDot, target: DeviceDot, text: str) -> FailoverArrow:

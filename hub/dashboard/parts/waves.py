@@ -37,10 +37,10 @@ def replica_progress_badge(row: RolloutRow, unit: UnitRow) -> Badge:
     """Return the badge for a replica's progress in the rollout."""
     if unit.bad:
         return "down"
+    if unit.proved:  # it stays verified when its device goes offline
+        return "ok"
     if not unit.online:
         return "offline"
-    if unit.proved:
-        return "ok"
     return "busy" if row.version in {unit.wanted, unit.version} else "wait"
 
 
@@ -67,6 +67,8 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
 def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool) -> str:
     busy, unreachable = counts.get("busy", 0), counts.get("offline", 0)
     offline = f"{unreachable} offline" if unreachable else ""
+    if is_past and counts.get("down"):
+        return f"{counts['down']} failed."
     if is_past:
         return f"{offline}: {_later(unreachable)}." if unreachable else "All updated."
     if number > row.wave:

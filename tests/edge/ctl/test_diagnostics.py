@@ -212,12 +212,12 @@ def test_ignores_messages_from_a_revoked_device():
     """It keeps sending until it is switched off."""
     late = Event(id=2, at=a.NOW, kind="refused", subject="report", text="revoked: n3")
     assert issues(counters={"report: revoked": 9}, events=(late,)) == []
-    first = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
+    first = Event(id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged")
     counters = {"report: revoked": 9, "member: unsigned": 1}
     (result,) = issues(counters=counters, events=(first, late))
     assert (
         result.text
-        == "1 message rejected since the hub started (member: unsigned), the last: forged"
+        == "1 message rejected since the hub started (member: unsigned), the last: unsigned: forged"
     )
 
 
@@ -246,12 +246,21 @@ def test_reports_a_rejected_registry_login():
     assert result.advice == "edgectl registry login quay.io"
 
 
+def test_does_not_quote_a_rejection_that_the_hub_did_not_count():
+    events = (
+        Event(at=a.NOW, kind="refused", subject="member", text="unsigned: unrelated", node="n1"),
+        Event(at=a.NOW, kind="refused", subject="report", text="outdated: unrelated"),
+    )
+    (result,) = issues(counters={"member: unsigned": 2}, events=events)
+    assert "unrelated" not in result.text
+
+
 def test_quotes_the_last_rejection():
-    event = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
+    event = Event(id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged")
     (result,) = issues(counters={"member: unsigned": 2}, events=(event,))
     assert (
-        result.text
-        == "2 messages rejected since the hub started (member: unsigned), the last: forged"
+        result.text == "2 messages rejected since the hub started (member: unsigned), "
+        "the last: unsigned: forged"
     )
 
 

@@ -46,13 +46,6 @@ def test_offline_device_starts_no_certificate_alert() -> None:
     ]
 
 
-def test_finds_an_expiring_but_not_an_expired_viewer_certificate() -> None:
-    assert not findings(fleet_rules.check_certificate_expiry, certified("view.wall", 15))
-    assert not findings(fleet_rules.check_certificate_expiry, certified("view.wall", -1))
-    (finding,) = findings(fleet_rules.check_certificate_expiry, certified("view.wall", 13))
-    assert finding.advice == "edgectl mqtt certificate wall"
-
-
 def test_finds_an_expiring_operator_key() -> None:
     fleet = hub()
     assert not findings(fleet_rules.check_operator_keys, fleet)

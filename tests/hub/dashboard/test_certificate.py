@@ -116,3 +116,12 @@ async def test_waits_for_a_port_that_is_in_use(
         assert url in await logged.get()
         assert [bool(each) for each in problems] == [True, False]
         serving.cancel()
+
+
+def test_installs_a_chain_with_comments(tmp_path: Path) -> None:
+    chain, key = self_signed(tmp_path, "fleet")
+    leaf = chain.read_bytes()
+    chain.write_bytes(b"subject=fleet\n" + leaf + self_signed(tmp_path, "ca")[0].read_bytes())
+    assert (
+        certificate.install_certificate(tmp_path, chain, key, 0.0) == tls.validity(leaf).not_after
+    )

@@ -91,3 +91,8 @@ def test_was_ever_enabled_ignores_other_integrations() -> None:
 def test_every_device_metric_has_a_sensor_name() -> None:
     own = {name for name, row in home_assistant.METRICS_BY_NAME.items() if "device" in row.subjects}
     assert own == home_assistant.SENSOR_NAMES.keys()
+
+
+def test_missing_temperature_becomes_unknown() -> None:
+    sensor = retained(ledger(HOME), "temp_c")[DISCOVERY]["components"]["temp_c"]
+    assert Template(sensor["value_template"]).render(value_json={}) == "None"

@@ -146,3 +146,15 @@ def test_aborted_rollout_names_the_devices_that_have_not_rolled_back():
     (item,) = summarise(rollouts=[row]).rollouts
     assert "n2" in item.detail
     assert "n1" not in item.detail
+
+
+def test_resolving_alert_is_not_called_active():
+    (item,) = summarise(alerts=[replace(ALERT, text=f"{ALERT.text} (resolving)")]).alerts
+    assert item.state == "resolving"
+
+
+@pytest.mark.parametrize(("other", "count"), [("offline", 1), ("revoked", 1), ("ready", 0)])
+def test_names_a_site_without_a_reachable_device(other, count):
+    north = [replace(NODE, site="north", state=state) for state in ("offline", other)]
+    problems = summarise(nodes=[NODE, *north]).problems
+    assert [each.name for each in problems] == ["site north"] * count

@@ -75,3 +75,16 @@ def test_shows_hardware_labels_and_fingerprint(taken) -> None:
 
 def test_unknown_device_has_no_page(taken) -> None:
     assert node.build_page(taken, "store-77", CLOCK) is None
+
+
+def test_logs_command_selects_the_device_of_the_replica(taken: DashboardSnapshot) -> None:
+    (replica,) = page(taken, "store-1-till-1").replicas
+    assert replica.logs == "edgectl logs tills/till -l name=store-1-till-1"
+
+
+def test_dead_device_was_last_seen_at_its_last_heartbeat() -> None:
+    shops = corner_shops.faulty_fleet()
+    heartbeat = corner_shops.at("14:02:07")
+    shops.add_device_report("store-7-till-2", heartbeat - 90)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(events=shops.events), NOW)
+    assert round(page(taken, "store-7-till-2").device.since) == heartbeat

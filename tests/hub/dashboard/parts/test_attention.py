@@ -31,7 +31,7 @@ def test_lists_problems_worst_first_with_their_cause() -> None:
     assert dead.startswith("tills/till is down until it is back, 2 replicas moved to ")
     assert failing == "On display-1 it exited 9 times: cannot open /dev/dri/card0."
     assert covered == "No service is down: a neighbour took over."
-    assert offline.startswith("All 7 devices went offline at once: most likely")
+    assert offline.startswith("All 7 devices went offline at once: the site has lost power")
     assert isolated.endswith(" and 3 more forwarded its heartbeat. Check its uplink.")
     assert new == "At store-45. Compare their fingerprints."
 
@@ -180,3 +180,16 @@ def test_site_notices_have_alerts_and_maintenance() -> None:
     assert notice.badge == "inactive"
     assert notice.title == "store-7 is under maintenance until 16:14"
     assert notice.advice == "`edgectl maintenance store-7 --end`"
+
+
+@pytest.mark.parametrize(("suffix", "badge"), [("", "down"), (" (resolving)", "busy")])
+def test_outage_alert_keeps_the_name_and_is_red_until_it_resolves(suffix: str, badge: str) -> None:
+    text = f"cold/mqtt has no healthy replica: it exited{suffix}"
+    row = AlertRow(
+        id="1", kind="workload-down", text=text, began_at=NOW, subjects=("cold/mqtt at north",)
+    )
+    state = corner_shops.healthy_fleet().state
+    taken = snapshot.take_snapshot(state, DashboardExtras(alerts=(row,)), NOW)
+    (item,) = attention.merge_alerts_into_problems((), taken)
+    assert item.badge == badge
+    assert "cold/mqtt" in item.title

@@ -32,3 +32,9 @@ def test_merges_the_same_event_from_several_neighbours() -> None:
 def test_unknown_event_kind_is_ok() -> None:
     assert event_log.event_badge(event("n1", "dead")) == "down"
     assert event_log.event_badge(event("n1", "of tomorrow")) == "ok"
+
+
+def test_only_the_end_of_an_alert_is_green() -> None:
+    texts = (f"device-gone {change}: n1 is dead" for change in ("began", "updated", "ended"))
+    events = (Event(at=1.0, kind="alert", subject="n1", text=text) for text in texts)
+    assert [event_log.event_badge(each) for each in events] == ["warning", "warning", "ok"]

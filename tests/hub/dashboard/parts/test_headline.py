@@ -48,3 +48,16 @@ def test_shows_a_notice_while_a_restarted_hub_waits_for_devices() -> None:
     (notice,) = headline.missing_data_banners(snapshot_of(shops), shops.now)
     assert notice.title == "The hub started 20 s ago."
     assert notice.text == "Device states will be known in 40 s."
+
+
+def test_site_without_power_is_named_in_the_headline() -> None:
+    shops = corner_shops.healthy_fleet()
+    for name in shops.sites["store-2"]:
+        shops.silence(name, shops.now - 60)
+    assert "store-2" in title(shops)
+
+
+def test_replicas_on_an_offline_device_do_not_count_as_healthy() -> None:
+    shops = corner_shops.healthy_fleet()
+    shops.silence("store-2-till-1", shops.now - 60)
+    assert headline.fleet_headline(snapshot_of(shops)).tab != "healthy"

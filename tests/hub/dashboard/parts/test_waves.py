@@ -28,3 +28,13 @@ def test_offline_device_does_not_hold_up_a_wave() -> None:
     assert (first.position, first.badges) == ("past", ["ok"])
     assert sorted(second.badges) == ["busy", "offline"]
     assert second.text == "1 updating, 1 offline."
+
+
+def test_finished_wave_is_unchanged_when_a_device_goes_offline() -> None:
+    hub = rollout_hub.past_canary()
+    hub.prove(2)
+    hub.decide()
+    finished = wave_views(hub)
+    hub.away(N2)
+    hub.decide()
+    assert wave_views(hub) == finished

@@ -1,0 +1,28 @@
+"""A revision stays marked as rolled back after later deploys."""
+
+from tests.hub.api.test_access_routes import operator
+from tests.hub.dashboard.pages.test_deployment import page
+from tests.support import builders, offline_hub, rollout_hub
+from tests.support.rollout_hub import N1, version
+
+
+def test_dashboard_tells_a_failed_revision_from_a_replaced_one():
+    hub = rollout_hub.failed()
+    for number in (3, 4):
+        hub.take(version(number, fallback=1))
+        hub.decide()
+    badges = {revision.version: badge for revision, badge, _ in page(hub).revisions}
+    assert (badges[2], badges[3]) == ("warning", None)
+
+
+async def test_mark_survives_a_restart(tmp_path):
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1)
+        abort = builders.control(version=1, target=2, action="abort")
+        for document in (version(1), version(2, fallback=1), abort, version(3, fallback=1)):
+            assert (await offline_hub.post(writer, builders.signed(document))).status == 200
+    async with offline_hub.open_writer(tmp_path) as writer:
+        rows = (await (await operator(writer)).get("/v1/deployments/web/revisions")).json
+    assert [row["version"] for row in rows if row.get("is_rolled_back")] == [2]
