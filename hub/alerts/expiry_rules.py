@@ -25,9 +25,9 @@ SERVER_CERTIFICATE_ADVICE = {
 
 def check_server_certificates(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield the expiring server and CA certificates that the hub cannot renew by itself."""
-    for owner, validity in sorted(snapshot.server_certificates.items()):
-        if snapshot.now >= _warning_start(validity.not_before, validity.not_after):
-            expiry = format_expiry(validity.not_after - snapshot.now)
+    for owner, (not_before, not_after) in sorted(snapshot.server_certificates.items()):
+        if snapshot.now >= _warning_start(not_before, not_after):
+            expiry = format_expiry(not_after - snapshot.now)
             yield DetectedProblem(
                 kind="certificate-ending",
                 subject=owner,

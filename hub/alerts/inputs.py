@@ -7,7 +7,6 @@ from msgspec import Struct, field
 from edge.api.blobs import ImageStore
 from edge.api.hub import HubStorage
 from edge.names import NodeName
-from edge.tls import Validity
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
 from hub.keys.links import ShareLink
@@ -43,8 +42,8 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     """Receiver name → the error of its last delivery."""
     dashboard_problem: str = ""
     """Why the hub cannot open the shared dashboard's port."""
-    server_certificates: Mapping[str, Validity] = field(default_factory=dict)
-    """The certificates that the hub cannot renew by itself, by their owner."""
+    server_certificates: Mapping[str, tuple[float, float]] = field(default_factory=dict)
+    """Owner → start and end of each certificate that the hub cannot renew by itself."""
     share_links: tuple[ShareLink, ...] = ()
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""

@@ -168,7 +168,10 @@ class AlertEvaluator(Struct, kw_only=True):
             config_problem=self.config_problem(),
             failing_receivers=self.failing_receivers(),
             dashboard_problem=self.writer.dashboard_problem,
-            server_certificates=self.writer.server_certificates,
+            server_certificates={
+                owner: (validity.not_before, validity.not_after)
+                for owner, validity in self.writer.server_certificates.items()
+            },
             share_links=links.decode_share_links(
                 self.writer.get_db_metadata(links.SHARE_LINKS_DB_KEY)
             ),

@@ -117,7 +117,8 @@ def load_history(history: MetricsHistory, state: Path, now: float, log: LogFunct
 
 async def _save_custom_series(history: MetricsHistory, path: Path) -> None:
     series = history.export_custom_series()
-    if series or await asyncio.to_thread(path.exists):
+    has_file = await asyncio.to_thread(path.exists)
+    if series or has_file:
         await asyncio.to_thread(files.write, path, msgspec.msgpack.encode(series))
 
 

@@ -160,9 +160,7 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
         entries = [
             BacklogEntry(
                 name,
-                aggregation.window_from_sample(
-                    values, number * loop.BACKLOG_WRITE_INTERVAL, 900.0
-                ),
+                aggregation.window_from_sample(values, number * loop.BACKLOG_WRITE_INTERVAL, 900.0),
             )
             for number in range(1000)
             for name in WORKLOADS

@@ -168,3 +168,19 @@ async def test_a_moved_hub_keeps_access_only_on_request(site):
         assert ("warning" in again.stderr) is is_lost
     restore(site)
     assert [row["is_on"] for row in site.rows("integrations", "list")] == [False]
+
+
+@pytest.mark.long
+def test_expired_certificate_shows_in_the_list_and_in_doctor(site: Site) -> None:
+    site.stop()
+    with (site.state / "hub.toml").open("a") as settings:
+        settings.write("certificate_days = 0.00003\n")
+    site.start()
+    issue(site, "kiosk")
+    site.until("the expiry", lambda: "valid" not in site.edgectl("mqtt", "list").stdout)
+    assert [(row["name"], row["is_expired"]) for row in site.rows("mqtt", "list")] == [
+        ("kiosk", True)
+    ]
+    site.until("the alert", lambda: "kiosk" in site.edgectl("doctor").stdout)
+    site.edgectl("mqtt", "revoke", "kiosk")
+    assert site.rows("mqtt", "list") == []

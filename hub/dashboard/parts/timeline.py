@@ -15,8 +15,9 @@ from hub.dashboard.model.devices import strip_site_prefix
 from hub.dashboard.model.failures import DeviceFailure, ReplicaFailover
 from hub.dashboard.parts.recoveries import format_seconds
 
-SECONDS_BEFORE_FAILURE, SECONDS_AFTER_FAILURE_MIN = 2.0, 10.0
-"""Seconds shown before the failure, and the minimum shown after it."""
+SECONDS_AFTER_FAILURE_MIN = 10.0
+LEAD_FRACTION = 0.2
+"""The time shown before the failure, relative to that after it, so that replica names fit."""
 LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
 """Heights in pixels: one replica's line, its bar, and the padding above a device's first bar."""
 LABEL_WIDTH = 20.0
@@ -190,5 +191,6 @@ class _TimelineBuilder:
 
     def _position(self, second: float) -> float:
         """Return the horizontal position of a time, in percent."""
-        span = self._until + SECONDS_BEFORE_FAILURE
-        return round(100.0 * (second + SECONDS_BEFORE_FAILURE) / span, 2)
+        lead = self._until * LEAD_FRACTION
+        span = self._until + lead
+        return round(100.0 * (second + lead) / span, 2)
