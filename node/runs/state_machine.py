@@ -46,6 +46,7 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
 FAILED_ELSEWHERE_REASON = "the last run failed on the job's previous device"
+REPLACED_REASON = "a newer revision replaces it"
 UNASSIGNED_REASON = "the job was stopped, moved or lost its lease"
 OUTPUT_TOO_LARGE_REASON = (
     f"the job's output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
@@ -312,8 +313,15 @@ class _StateMachine(Struct, kw_only=True):
             elif is_late and self.job.run.has_timeout and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.with_run(replace(run, reason=why))
+            elif self._is_replaced(run) and not run.reason:
+                self.record = self.record.with_run(replace(run, reason=REPLACED_REASON))
         elif not container.is_running_without_process or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
             self._end(run, container)
+
+    def _is_replaced(self, run: JobRun) -> bool:
+        """Return whether a run that may never end would keep a newer revision from running."""
+        job = self.job
+        return job.runs_once_per_revision and not job.run.has_timeout and run.version < job.version
 
     def unassign(self, run: JobRun) -> None:
         """End a manual run that no other device knows of. Any other run stays open for a retry."""
@@ -418,6 +426,10 @@ class _StateMachine(Struct, kw_only=True):
 
     def _fail(self, run: JobRun, why: str) -> None:
         """Record a failed attempt, and schedule a retry if any are left."""
+        if run.reason == REPLACED_REASON:
+            self._emit_result(run, "interrupted", f"was interrupted: {run.reason}")
+            self._close(replace(run, state="interrupted"))
+            return
         has_more = run.attempts <= self.job.run.retries
         again = f"; retrying in {retry_delay(run.attempts):.0f} s" if has_more else ""
         tries = f"attempt {run.attempts} of {self.job.run.retries + 1}"

@@ -117,3 +117,24 @@ def test_service_that_dies_after_two_seconds_fails_every_deploy(lab: Lab) -> Non
 def test_service_that_keeps_exiting_with_zero_gets_a_warning(lab: Lab) -> None:
     assert "code 0" in deploy(lab, "once", one_service("echo done"))
     lab.edgectl("delete", "once")
+
+
+def test_an_update_replaces_a_daemon_that_runs_as_a_job(lab):
+    file = lab.folder / "daemon.yaml"
+
+    def commands() -> list[str]:
+        lines = lab.run("n1", "podman ps --format '{{.Command}}'").splitlines()
+        return [each for each in lines if "sleep 7777" in each]
+
+    for command in ("sleep 77771", "sleep 77772"):
+        service = f"image: {lab.registry}/checked:1, restart: on-failure, init: true"
+        file.write_text(
+            f"services: {{poll: {{{service}, entrypoint: [sh, -c], command: [{command}]}}}}"
+        )
+        assert not lab.rows("plan", str(file))["warnings"]
+        lab.edgectl("deploy", str(file), "--yes", "--timeout", "2s", code=None)
+        wait(lambda wanted=command: commands() == [wanted], command)
+    wait(lambda: [e["revision"] for e in lab.rows("ps", "daemon")] == [2], "the report")
+    assert not lab.rows("ps", "daemon")[0]["job"].get("failures")
+    assert 'timeout = "none"' in lab.edgectl("show", "daemon").stdout
+    lab.edgectl("delete", "daemon", "--yes")

@@ -9,7 +9,6 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
-from pathlib import PurePosixPath
 
 import msgspec
 from msgspec.structs import replace
@@ -118,7 +117,8 @@ def _check_listed_entries(
     fields = [each for own in outcomes.values() for each in _fields(own)]
     names = {each.path[-1] for each in fields if each.path[0] == "env"}
     names |= {str(e.value).removeprefix("$") for e in fields if e.path[0] in {"secrets", "files"}}
-    sources = [str(e.value) for e in fields if e.path[0] in {"files", "mounts", "seeds"}]
+    mounted = (each for each in fields if each.path[0] in {"files", "mounts", "seeds"})
+    sources = [posixpath.normpath(str(each.value)) for each in mounted]
     for name, at in {**rules.public, **rules.secret}.items():
         if name in names or _is_mounted(name, sources, project):
             continue
@@ -131,8 +131,8 @@ def _check_listed_entries(
 
 def _is_mounted(path: str, sources: Sequence[str], project: ComposeProject) -> bool:
     """Return whether a relative path exists, and contains or is inside one of ``sources``."""
-    own = PurePosixPath(path)
-    if any(own.is_relative_to(e) or PurePosixPath(e).is_relative_to(own) for e in sources):
+    overlaps = (f"{path}/".startswith(f"{e}/") or e.startswith(f"{path}/") for e in sources)
+    if "." in {path, *sources} or any(overlaps):
         with suppress(OSError):
             return project.files.list_file_sizes(posixpath.join(project.folder, path)) is not None
     return False

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from edge.model import Run
+from edge.model import NO_TIMEOUT, Run
 from node.containers.replica import Container, JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord
@@ -94,6 +94,18 @@ def test_each_revision_runs_once():
     assert device.starts == {"shop/migrate@r1": 1}
     device.job = replace(ONCE, version=2)
     device.step()
+    assert device.starts == {"shop/migrate@r1": 1, "shop/migrate@r2": 1}
+
+
+def test_a_new_revision_replaces_a_run_without_a_timeout():
+    device = Device(replace(ONCE, run=Run(timeout=NO_TIMEOUT, retries=10)))
+    device.step()
+    device.job = replace(device.job, version=2)
+    device.step()
+    assert device.record.runs[-1].reason
+    device.end(143)
+    device.step()
+    assert [each.state for each in device.record.runs] == ["interrupted", "running"]
     assert device.starts == {"shop/migrate@r1": 1, "shop/migrate@r2": 1}
 
 
