@@ -76,6 +76,9 @@ PARTS = {
     "rollout-failover": Part(
         5, "failovers during and after a rollout", integration("rollout_failover")
     ),
+    "placement": Part(
+        4, "missing labels, refused drains and piled replicas", integration("placement_advice")
+    ),
     "deletions": Part(
         10,
         "thousands of deleted deployments, and a restored hub",

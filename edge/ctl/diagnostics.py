@@ -73,6 +73,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     left_behind: tuple[LeftBehindVolume, ...] = ()
     detached: tuple[str, ...] = ()
     """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
+    placement: tuple[health_rules.Diagnosis, ...] = ()
+    """Devices that lack a label's value, and replicas that have piled up on one device."""
     alerts: tuple[AlertRow, ...] = ()
     maintenance: Mapping[str, float] = field(default_factory=dict)
     """Maps each site in maintenance to the time when its maintenance ends."""
@@ -345,6 +347,11 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     for site, until in sorted(fleet.maintenance.items()):
         text = f"alerts are silenced at site {site} until {tables.format_time(until)}"
         yield warning_finding("alerts", text, f"edgectl maintenance {site} --end")
+
+
+def _placement(fleet: DoctorInput) -> Iterator[Finding]:
+    for diagnosis in fleet.placement:
+        yield warning_finding("placement", *diagnosis)
 
 
 def _sites(fleet: DoctorInput) -> Iterator[Finding]:
@@ -686,6 +693,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _deployments,
     _workloads,
     _replicas,
+    _placement,
     _downgraded_devices,
     _vanished_volumes,
     _volumes,

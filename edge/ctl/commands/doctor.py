@@ -4,6 +4,7 @@ import ssl
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
+from itertools import islice
 
 import click
 from msgspec.structs import replace
@@ -17,17 +18,19 @@ from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover import voter_status
 from edge.ctl.fleet import countersigning, device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
+from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.ctl.home import keys
 from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
-from edge.ctl.rollout import current_revision, outcome
+from edge.ctl.rollout import current_revision, move_checks, outcome, rebalancing
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.documents import SiteSettings
 from edge.errors import ConfigError, EdgeError, RequestError
+from edge.health_rules import Diagnosis
 from edge.placement import left_behind
 from edge.text_utils import pluralise
 from edge.trust import Ledger, release_rules, succession
@@ -58,7 +61,8 @@ def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding
         try:
             snapshot = collect_fleet_state(fleet)
             refused_logins = registry_logins.logins_rejected_by_registry(fleet)
-            snapshot = replace(snapshot, refused_logins=refused_logins)
+            placement = tuple(_diagnose_placement(fleet, snapshot))
+            snapshot = replace(snapshot, refused_logins=refused_logins, placement=placement)
         except EdgeError as error:
             return (context_ok, findings.problem_finding("hub", str(error), _advice(error)))
         hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
@@ -139,6 +143,17 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
         lapsed_revisions=dict(_lapsed_revisions(fleet)),
     )
+
+
+def _diagnose_placement(fleet: Fleet, state: DoctorInput) -> Iterator[Diagnosis]:
+    snapshot = move_checks.take_snapshot(state.nodes, state.replicas, fleet.ledger)
+    for missing in find_missing_labels(state.effective.values(), snapshot.nodes.values()):
+        yield Diagnosis(missing.summary, missing.advice)
+    # A device that has just died still counts as reporting.
+    ready = {row.name for row in state.nodes if row.state == "ready"}
+    nodes = {name: view for name, view in snapshot.nodes.items() if name in ready}
+    piled = rebalancing.diagnose_piled_replicas(replace(snapshot, nodes=nodes), state.replicas)
+    yield from islice(piled, diagnostics.MAX_LISTED)
 
 
 def _lapsed_revisions(fleet: Fleet) -> Iterator[tuple[str, str]]:

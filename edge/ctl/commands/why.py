@@ -8,8 +8,9 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows, explanations
 from edge.ctl.fleet.explanations import Explanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.missing_labels import MissingLabel, find_missing_labels
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
-from edge.ctl.output import tables
+from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
 from edge.text_utils import replace_unprintable
@@ -25,10 +26,27 @@ def why(opts: GlobalOptions, name: str) -> None:
     """
     with open_fleet(opts.context) as fleet:
         results = [*_explain_replicas(fleet, name), *_explain_device(fleet, name)]
+        missing = _find_missing_labels(fleet, name)
     if not results:
         problem = f"cannot find a deployment, replica or device {name!r}"
         raise not_found(f"{problem}; see `edgectl ps` and `edgectl get nodes`")
     opts.print_result(results, "\n\n".join(map(_text, results)))
+    for each in missing:
+        terminal.print_message(f"note: {each.text}")
+
+
+def _find_missing_labels(fleet: Fleet, name: str) -> list[MissingLabel]:
+    """Return the missing labels that concern the named device, deployment or workload."""
+    fleet.refresh_keys_and_documents("deployment/")
+    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
+    deployments = fleet.ledger.deployments.values()
+    if named := [each for each in views if each.name == name]:
+        return list(find_missing_labels(deployments, named))
+    return [
+        each
+        for each in find_missing_labels(deployments, views)
+        if name in {each.deployment, each.workload, f"{each.deployment}/{each.workload}"}
+    ]
 
 
 def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:

@@ -7,7 +7,7 @@
   replica is listed in `hopeless`, and rejected before signing.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from types import MappingProxyType
 from typing import Literal
 
@@ -16,10 +16,11 @@ import msgspec
 from edge import manifest, placement, replicated_data, revision_diff
 from edge.ctl.compose import privileges
 from edge.ctl.deploy import overrides, wave_resolution
+from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
-from edge.placement import Placement
+from edge.placement import NodeView, Placement
 from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
 
@@ -81,7 +82,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The security warnings that the previous revision did not have."""
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    """Warnings about data that the deploy would leave behind or expose."""
+    """Warnings about data that the deploy would leave behind or expose, and skipped devices."""
     secrets: tuple[str, ...] = ()
     """Notes on secrets: which were never set, and which this deploy will encrypt."""
     prospects: tuple[str, ...] = ()
@@ -134,6 +135,14 @@ def make_deploy_plan(
             overrides.without_records(before) if before else None, overrides.without_records(after)
         ),
     )
+
+
+def add_missing_labels(
+    plan: DeployPlan, deployment: Deployment, nodes: Collection[NodeView]
+) -> DeployPlan:
+    """Warn of the devices that are left out because they lack a label's value."""
+    skipped = (each.text for each in find_missing_labels((deployment,), nodes))
+    return msgspec.structs.replace(plan, warnings=(*plan.warnings, *skipped))
 
 
 def without_compose_defaults(

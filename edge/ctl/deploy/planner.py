@@ -24,7 +24,12 @@ from edge.ctl.deploy import (
     wave_resolution,
 )
 from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.plan import DeployPlan, is_revision_unchanged, make_deploy_plan
+from edge.ctl.deploy.plan import (
+    DeployPlan,
+    add_missing_labels,
+    is_revision_unchanged,
+    make_deploy_plan,
+)
 from edge.ctl.deploy.port_conflicts import BlueGreenConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.failover import initial_voters
@@ -294,6 +299,7 @@ def _plan(
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
     approved = replication_plan.approved_devices(ledger, deployment) | sealed.newly_approved
     plan = replication_plan.add_replication(plan, data_input, approved)
+    plan = add_missing_labels(plan, deployment, views)
     return PreparedDeploy(
         deployment=deployment,
         before=before,

@@ -15,7 +15,15 @@ from edge.ctl.fleet import approval
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
-from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
+from edge.placement import (
+    Held,
+    NodeView,
+    colocation,
+    replica_counts,
+    slot_kinds,
+    substitution,
+    volumes,
+)
 from edge.services import log_policy
 from edge.text_utils import join_truncated, pluralise
 
@@ -143,11 +151,13 @@ def placement_after_drain(
 def eviction_warnings(
     nodes: Iterable[NodeView], current: Mapping[Slot, Held], deployments: Mapping[str, Deployment]
 ) -> tuple[str, ...]:
-    """Warn of replicas with volumes that a label change would evict from their device."""
+    """Warn of replicas that a label change would take from their data, or leave without a value."""
     by_name = {node.name: node for node in nodes}
     warnings = []
     for slot, held in sorted(current.items()):
         node = by_name.get(held.node)
+        if node and (label := substitution.missing_label(held.workload, node.labels)):
+            warnings.append(f"{slot} will stop on {node.name}, because it needs label {label}")
         if node is None or slot_kinds.is_per_device(held.workload):
             continue
         data = volumes.data_on_node(node, slot, held.workload)

@@ -90,7 +90,8 @@ def plan_drain(
             staying[str(slot)] = _why_not_tried(fleet, source)
         elif why := immovable_reason(fleet, unit) or _missing_target_reason(fleet, unit):
             staying[slot] = why
-            unconfirmed.add(str(slot))
+            if _has_approved_neighbour(fleet, slot):
+                unconfirmed.add(str(slot))
     reported = (e for name in modes if name in fleet.nodes for e in fleet.nodes[name].data or ())
     handed_over = {slot for each in reported if each.hand_to for slot in each.slots}
     moving = frozenset({*tied, *handed_over} - staying.keys())
@@ -171,7 +172,8 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
         return f"{name} is {target.scheduling}; run `edgectl node uncordon {name}`"
     if problem := device_problem(fleet, target):
         return problem
-    if withheld(fleet.ledger, f"{deployment.name}/", fleet.ledger.names.get(name, "")):
+    needs_approval = has_data(fleet, unit) or _secrets(fleet, unit)
+    if needs_approval and not _is_approved(fleet, unit[0], name):
         return f"{name} is not approved to receive data; run `edgectl node approve {name}`"
     mounted = {volume for e in fleet.workloads(unit) for volume in volumes.named_volumes(e)}
     for slot in _replicas_on(fleet, name, deployment.name):
@@ -180,6 +182,17 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
     with_secrets = replace(target, sealed=target.sealed | _secrets(fleet, unit))
     why = _scheduling_problem(fleet, unit, with_secrets)
     return f"{name} cannot run it: {why}" if why else None
+
+
+def _is_approved(fleet: PlacementSnapshot, slot: Slot, node: str) -> bool:
+    return not withheld(fleet.ledger, f"{deployment_of(slot)}/", fleet.ledger.names.get(node, ""))
+
+
+def _has_approved_neighbour(fleet: PlacementSnapshot, slot: Slot) -> bool:
+    """Return whether signed documents leave any target for a replica's data; no retry adds one."""
+    site = fleet.nodes[fleet.current[slot].node].site
+    active = (e for e in fleet.nodes.values() if e.site == site and e.scheduling == "active")
+    return any(_is_approved(fleet, slot, each.name) for each in active)
 
 
 def _scheduling_problem(

@@ -60,7 +60,7 @@ class MoveTracker(Struct, kw_only=True):
     ) -> MoveProgress:
         """Return the progress, ``elapsed`` seconds after the request."""
         reported = [(row.name, e) for row in nodes if row.reporting for e in row.data or ()]
-        steps = [(name, each) for name, each in reported if is_in_progress(each)]
+        steps = [(name, each) for name, each in reported if self._may_succeed(each)]
         if not self.target:
             self.moving.update(s for name, e in steps if name in self.requests for s in e.slots)
             self.moving &= {row.slot for row in replicas}  # it may have been deleted
@@ -102,6 +102,11 @@ class MoveTracker(Struct, kw_only=True):
                 change = f"another command has drained {row.name} with --leave-data"
                 return f"{change}, so data may stay there; see `edgectl volumes`"
         return ""
+
+    def _may_succeed(self, status: DataStatus) -> bool:
+        """Return whether a move is running, unless it looks for a target that cannot exist."""
+        is_refused = any(e in self.staying and e not in self.unconfirmed for e in status.slots)
+        return is_in_progress(status) and bool(status.target or not is_refused)
 
     def _failures(
         self, reported: Iterable[tuple[str, DataStatus]], slots: Collection[str]

@@ -143,3 +143,10 @@ def test_a_drain_fails_if_a_later_command_cancels_it_or_leaves_its_data(replica_
 def test_a_finished_move_ignores_harmless_changes_of_its_source(options, changes):
     hub = hub_after_later_command("n2", changes)
     assert watch.wait_until_moved(hub, drain(**options), "the drain", 1.0) == {}
+
+
+def test_a_drain_without_any_approved_target_does_not_wait_for_the_devices_retries():
+    tracker = drain(moving=set(), staying={DB: "predicted"})
+    searching = replace(status("copying"), target="")
+    progress = tracker.review([node("n1", searching)], [row(DB)], 0)
+    assert (progress.is_finished, progress.problems) == (True, {DB: "predicted"})
