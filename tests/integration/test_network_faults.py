@@ -15,6 +15,7 @@ from tests.support.labs import wait
 from tests.support.manual_node import ManualNode
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+PROGRAMS = ("nft", "wg", "dnsmasq")
 APP = """name = "app"
 [workload.api]
 image = "REGISTRY/web:1"
@@ -35,7 +36,7 @@ class BreakableNode(ManualNode):
     def words(self, verb: str) -> list[str]:
         if verb != "run":
             return super().words(verb)
-        script = " && ".join([*map(self._wrap, ("nft", "wg")), 'exec "$@"'])
+        script = " && ".join([*map(self._wrap, PROGRAMS), 'exec "$@"'])
         unshare = ("unshare", "--mount", "--propagation", "slave")
         return [*unshare, "sh", "-c", script, "sh", *super().words(verb)]
 
@@ -44,7 +45,8 @@ class BreakableNode(ManualNode):
         real, wrapper = flag.with_suffix(".real"), flag.with_suffix(".sh")
         if not real.exists():
             shutil.copy(path, real)
-            wrapper.write_text(f'#!/bin/sh\n[ ! -e {flag} ] || exit 127\nexec {real} "$@"\n')
+            command = f'exec -a tutti-{program} {real} "$@"'  # the daemon finds dnsmasq by its name
+            wrapper.write_text(f"#!/bin/bash\n[ ! -e {flag} ] || exit 127\n{command}\n")
             wrapper.chmod(0o755)
         return f"mount --bind {wrapper} {path}"
 
@@ -59,7 +61,7 @@ class BreakableNode(ManualNode):
 
 @pytest.fixture(scope="module")
 def caller(tmp_path_factory) -> Iterator[BreakableNode]:
-    """A device that has started with a broken nft and wg, and calls a service on n2."""
+    """A device that has started with all programs broken, and calls a service on n2."""
     folder = tmp_path_factory.mktemp("faults")
     (folder / oci_hook.HOOK_FILE_NAME).touch()
     with labs.lab(folder, "--nodes", "2") as lab:
@@ -70,8 +72,8 @@ def caller(tmp_path_factory) -> Iterator[BreakableNode]:
         lab.edgectl("node", "label", "n2", "role=api")
         extra = {"EDGE_NODE_HOOKS": str(folder)}
         device = BreakableNode(lab=lab, machine="n1", name="a", join=join, extra=extra)
-        device.flag("nft").touch()
-        device.flag("wg").touch()
+        for program in PROGRAMS:
+            device.flag(program).touch()
         try:
             with upgrades.run_updater(device):
                 device.start()
@@ -89,11 +91,12 @@ def test_each_fallback_is_a_problem_until_its_cause_ends(caller: BreakableNode):
         assert done.returncode != 0
         assert "nft" in done.stdout + done.stderr
     caller.flag("nft").unlink()
-    wait(lambda: caller.faults() == {"wireguard"}, "a new container", within=120, every=3)
+    wait(lambda: caller.faults() == {"wireguard", "dns"}, "a new container", within=120, every=3)
 
     rule = "chain c { type filter hook input priority 0; udp dport 8446 drop; }"
     caller.lab.run("n2", f"nft 'table inet test {{ {rule}; }}'")
     caller.flag("wg").unlink()
+    caller.flag("dnsmasq").unlink()
     wait(lambda: caller.faults() == {"tunnel-traffic"}, "the silent tunnel", within=120, every=3)
     caller.lab.run("n2", "nft delete table inet test")
     wait(lambda: not caller.faults(), "the end of the problems", every=3)
@@ -102,7 +105,7 @@ def test_each_fallback_is_a_problem_until_its_cause_ends(caller: BreakableNode):
 
 def test_a_release_without_nftables_is_rolled_back(caller: BreakableNode, monkeypatch):
     start, starts = caller.start, []
-    for program in ("nft", "wg"):
+    for program in PROGRAMS:
         caller.flag(program).unlink(missing_ok=True)
 
     def start_with_broken_nft_on_trial() -> None:
