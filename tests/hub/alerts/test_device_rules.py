@@ -115,3 +115,7 @@ def test_reported_faults_raise_an_alert_but_limitations_do_not() -> None:
     (alert,) = findings(device_rules.check_degraded_devices, hub(problems=(limitation, fault)))
     assert (alert.subject, alert.advice) == ("n1", fault.advice)
     assert not findings(device_rules.check_degraded_devices, hub(problems=(limitation,)))
+
+
+def test_a_firewall_that_blocks_containers_raises_an_alert() -> None:
+    assert findings(device_rules.check_degraded_devices, hub(facts=builders.facts(firewall="ufw")))
