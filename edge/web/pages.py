@@ -21,7 +21,7 @@ SECURITY_HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
         "connect-src 'self'; form-action 'self'; base-uri 'none'; "
-        "frame-ancestors 'none'"
+        "frame-ancestors 'none'; worker-src 'none'"
     ),
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -29,7 +29,10 @@ SECURITY_HEADERS: Mapping[str, str] = {
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
 }
-"""Headers of every response: load only this server's files, and forbid framing."""
+"""Headers of every response: load only this server's files, and forbid framing and workers.
+
+A service worker would outlive `edgectl dashboard`, and control the next server on its port.
+"""
 NO_CACHE_HEADERS = {"Cache-Control": "no-store"}
 """Additional headers of pages, so that browsers do not store them on disk."""
 

@@ -43,6 +43,18 @@ LSOF = Path("/usr/sbin/lsof")
 """Where macOS, which has no /proc, installs lsof."""
 LSOF_TIMEOUT = 10.0  # seconds
 OTHER_USER_HINT_HTML = "Run the browser as the user who runs <code>edgectl dashboard</code>."
+WORKER_REMOVAL_SCRIPT = b"""
+oninstall = () => skipWaiting();
+onactivate = (event) => event.waitUntil((async () => {
+  await registration.unregister();
+  for (const page of await clients.matchAll({type: "window"})) page.navigate(page.url);
+})());
+"""
+"""Replaces a service worker that a hub installed through an older edgectl, and reloads its pages.
+
+A worker can intercept every request except the browser's check for a new version of its script.
+The browser keeps the worker if that check fails, so it needs no login.
+"""
 
 
 HubFactory = Callable[[], HubClient]
@@ -134,6 +146,8 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
         if problem := access_control.rejection_reason(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_HINT_HTML)
+        elif "service-worker" in headers:
+            self._respond(HTTPStatus.OK, "text/javascript", WORKER_REMOVAL_SCRIPT)
         elif request.user is None and not PROC_NET_TCP.exists():
             # lsof finds only this user's sockets. A session of an unknown user would be open to
             # any other user who obtains its cookie.
@@ -178,8 +192,9 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             self._report_hub_down(error, is_live=is_live)
             return
         kind = reply.headers.get("content-type", HTML_CONTENT_TYPE)
-        cached = {"etag": "ETag", "cache-control": "Cache-Control"}
-        headers = [(cached[name], each) for name, each in reply.headers.items() if name in cached]
+        # With a lifetime of the hub's choice, a cached page or script would outlive the proxy.
+        etag = reply.headers.get("etag")
+        headers = (("ETag", etag), ("Cache-Control", "no-cache")) if etag else ()
         self._respond(reply.status, kind, reply.body, headers)
 
     def _stream_events(self, chunks: Iterable[bytes]) -> None:
