@@ -16,6 +16,7 @@ from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import kubernetes, manifests
 from edge.ctl.home import contexts
+from edge.ctl.home.protected_files import ProtectedFiles
 from edge.ctl.output import terminal
 from edge.errors import ManifestError, StoreError
 from edge.manifest import Manifest
@@ -155,6 +156,7 @@ def read_unpinned_folder(path: Path, *, prefers_build: bool = False) -> Manifest
     """
     options = ComposeOptions(is_confined=True, prefers_build=prefers_build)
     entries = sorted(file for file in path.glob("[!.]*") if file.is_file())
+    _check_links(path, entries)
     paths = [e for e in entries if e.suffix == ".toml" and e.name != fleet_file.FLEET_FILE_NAME]
     composed, others = _split_yaml([e for e in entries if e.suffix in manifests.YAML_SUFFIXES])
     paths = sorted([*paths, *composed])
@@ -191,6 +193,21 @@ def read_unpinned_folder(path: Path, *, prefers_build: bool = False) -> Manifest
         other_yaml=names,
         wrong_case=tuple(str(e) for e in unread if e.suffix.lower() in MANIFEST_SUFFIXES),
     )
+
+
+def _check_links(path: Path, entries: Iterable[Path]) -> None:
+    """Raise if a link would make `apply` read a manifest that a commit's author cannot read.
+
+    Stages may share a manifest through a link within their Git repository.
+    """
+    folder = path.resolve()
+    top = next((each for each in (folder, *folder.parents) if (each / ".git").exists()), folder)
+    for file in entries:
+        is_read = file.suffix in MANIFEST_SUFFIXES or file.name == pins.LOCK_FILE_NAME
+        target = file.resolve()
+        if is_read and (not target.is_relative_to(top) or target in ProtectedFiles()):
+            problem = f"cannot follow this link to {target}: it is not a project file in {top}"
+            raise ManifestError(f"{problem}; replace the link with a copy", file=str(file))
 
 
 def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:

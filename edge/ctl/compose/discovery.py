@@ -10,6 +10,7 @@ from edge.ctl.compose.document.interpolation import Scope
 from edge.ctl.compose.models import ProjectFiles
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.compose.sources import EMPTY_FILE, SourceFiles
+from edge.ctl.home import protected_variables
 
 OVERRIDE_NAMES = (
     "compose.override.yml",
@@ -41,7 +42,8 @@ def discover(
         env_files = (EMPTY_FILE,)
     sources = SourceFiles(files, ComposeOptions(env_files=env_files))
     # Loading the project reads these files again, and reports their errors.
-    values = sources.read_variables(Scope(dict(os.environ)), env_files, "", is_lenient=True).values
+    environment = Scope(protected_variables.without_protected(os.environ))
+    values = sources.read_variables(environment, env_files, "", is_lenient=True).values
     names = _split(setting("COMPOSE_FILE", values), values.get("COMPOSE_PATH_SEPARATOR") or ":")
     if not names and default:
         names = (default, *[*filter(os.path.lexists, OVERRIDE_NAMES)][:1])

@@ -14,6 +14,7 @@ from edge.ctl.compose.models import ProjectFiles
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.compose.service import keys, syntax
 from edge.ctl.compose.sources import SourceFiles
+from edge.ctl.home import protected_variables
 from edge.errors import ManifestError
 
 SERVICES_MAX = 64  # the limit on workloads in a manifest
@@ -54,7 +55,8 @@ def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> 
     """Load the project whose main Compose file contains ``text``."""
     options, folder = request.options, posixpath.dirname(request.file)
     reader = SourceFiles(files, options)
-    scope = reader.read_variables(Scope(request.environment), options.env_files, folder)
+    environment = protected_variables.without_protected(request.environment)
+    scope = reader.read_variables(Scope(environment), options.env_files, folder)
     roots = [references.parse_root(text, request.file)]
     roots += (_read_root(reader, name) for name in options.more_files)
     chosen = options.project_name or _declared_name(roots, scope)

@@ -9,6 +9,7 @@ from edge import text_utils
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope
 from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.home import protected_variables
 from edge.errors import ManifestError
 
 DEFAULT_ENV_FILE = ".env"
@@ -92,7 +93,14 @@ class SourceFiles:
                 self.warn(problem)
         for warning in parser.warnings:
             self.warn(warning)
-        return Scope({**parser.variables, **outer.values}, parser.scope)
+        return Scope({**self.usable_variables(parser), **outer.values}, parser.scope)
+
+    def usable_variables(self, parser: EnvFileParser) -> dict[str, str]:
+        """Return the variables of env files, and warn of Tutti's own credentials among them."""
+        usable = protected_variables.without_protected(parser.variables)
+        for name in sorted(parser.variables.keys() - usable.keys()):
+            self.notices[f"warning: {protected_variables.explain_refusal(name)}"] = None
+        return usable
 
 
 def explain(error: OSError | ValueError) -> str:

@@ -1,13 +1,15 @@
 """Decides whether an unset variable is a warning, as in Compose, or an error.
 
 It is an error in ``${NAME:?}``, and where an empty string would run another image, leave a
-service without its password, or put data in another place.
+service without its password, or put data in another place. Tutti's own credentials always count
+as unset, and are an error anywhere.
 """
 
 from collections.abc import Iterator, Mapping
 
 from edge.ctl.compose.document import password_variables
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, UnsetVariable, YamlCursor
+from edge.ctl.home import protected_variables
 from edge.errors import ManifestError
 
 _STRICT = """
@@ -36,7 +38,10 @@ def check(
     for at, node in _scalars_with_unset_variables(services, top):
         is_strict = at.path[0] == "services" and at.path[2] in STRICT_KEYS and not node.is_lenient
         for variable in node.unset_variables:
-            if need := _why_needed(variable, at, node.text, volumes):
+            if variable.name in protected_variables.PROTECTED_VARIABLES:
+                refusal = at.error(protected_variables.explain_refusal(variable.name))
+                errors.setdefault(variable.name, refusal)
+            elif need := _why_needed(variable, at, node.text, volumes):
                 advice = f"add {variable.name}=… to the .env file next to the Compose file"
                 if not variable.is_required:
                     advice += f", or write ${{{variable.name}:-}} if it may be empty"

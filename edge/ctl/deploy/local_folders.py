@@ -8,6 +8,7 @@ from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
 from edge import files, folders
+from edge.ctl.home.protected_files import ProtectedFiles
 from edge.errors import ConfigError
 from edge.folders import GIT_FOLDER, FolderContents
 from edge.model.folders import Folder, FolderEntry
@@ -31,7 +32,7 @@ def read_folder(top: Path, project: Path) -> FolderContents:
     as the folder is known to be too large.
     """
     entries, skipped, size = [], [], 0
-    for item in _walk((top,), "", project):
+    for item in _walk((top,), "", project, ProtectedFiles()):
         if isinstance(item, str):
             skipped.append(item)
         else:
@@ -75,19 +76,23 @@ def write_entry(path: Path, entry: FolderEntry) -> None:
         raise ConfigError(f"cannot create {path}: {error.strerror}") from error
 
 
-def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[FolderEntry | str]:
+def _walk(
+    parents: tuple[Path, ...], prefix: str, project: Path, protected: ProtectedFiles
+) -> Iterator[FolderEntry | str]:
     """Yield the entries below the last of ``parents``, or the path of each one that is skipped."""
     if len(parents) > MAX_DEPTH:
         raise OSError(EFBIG, TOO_LARGE_MESSAGE)
     for child in sorted(e for e in parents[-1].iterdir() if e.name != GIT_FOLDER):
         name = child.name.encode(errors="replace").decode()  # a signed document is UTF-8
         path, target = prefix + name, _link_target(child) if child.is_symlink() else child
-        is_inside = target is not None and target.is_relative_to(project)
+        is_inside = (
+            target is not None and target.is_relative_to(project) and target not in protected
+        )
         if target is None or not is_inside or target in parents or name != child.name:
             yield path
         elif S_ISDIR(mode := target.stat().st_mode):
             yield FolderEntry(path=path, mode=mode & PERMISSION_BITS, is_folder=True)
-            yield from _walk((*parents, target), f"{path}/", project)
+            yield from _walk((*parents, target), f"{path}/", project, protected)
         elif S_ISREG(mode):
             with target.open("rb") as file:
                 content = file.read(min(target.stat().st_size, folders.ARCHIVE_MAX_BYTES) + 1)

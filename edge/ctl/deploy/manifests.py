@@ -40,6 +40,7 @@ from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
+from edge.ctl.home.protected_files import ProtectedFiles
 from edge.ctl.output import terminal
 from edge.ctl.secrets import eligibility, handover, rotation
 from edge.ctl.secrets.eligibility import FleetStatus
@@ -158,6 +159,7 @@ class ProjectFolder:
     ) -> None:
         """Resolve paths relative to ``start``, by default the folder of ``file``."""
         self._folder = Path(file).parent
+        self._protected = ProtectedFiles()
         self._start, self._on_read = start or self._folder, on_read
         self._contents: dict[Path, FolderContents | OSError] = {}
         """Each folder is read once, however many services mount it."""
@@ -223,6 +225,10 @@ class ProjectFolder:
             raise OSError(EINVAL, "invalid path") from error
         if not path.is_relative_to(self._folder.resolve()):
             raise PermissionError(EACCES, "the file is not in the folder of the manifest")
+        if path in self._protected:
+            raise PermissionError(
+                EACCES, "it holds credentials of edgectl or Git, and is never sent"
+            )
         if self._on_read is not None:
             self._on_read(path)
         return path

@@ -24,6 +24,7 @@ from msgspec import Meta
 from nacl.exceptions import CryptoError
 
 from edge import files, sealing
+from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
 from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
 from edge.names import KeyText, Short
@@ -37,7 +38,6 @@ KDF_MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
 KDF_OPERATIONS_MAX = 64
 MIN_PASSPHRASE_LENGTH = 8  # characters; fewer are guessed in hours, argon2id or not
 MAX_PASSPHRASE_LENGTH = 1024
-PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
 NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # noqa: S105
 _REUSED_PASSPHRASE: ContextVar[str | None] = ContextVar("reused_passphrase", default=None)
 

@@ -6,11 +6,12 @@ take over the key of the pipeline that applies the commit.
 
 from collections.abc import Mapping
 
+PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
 PROTECTED_VARIABLES = frozenset(
     {
         "EDGE_DEPLOY_KEY",
         "EDGE_OPERATOR_KEY",
-        "EDGE_PASSPHRASE_FILE",
+        PASSPHRASE_VARIABLE,
         "EDGE_HUB_DATABASE",  # a URL that may contain a password
     }
 )

@@ -18,6 +18,7 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
+from edge.ctl.home import protected_variables
 from edge.model.folders import MAX_USER_ID, FolderEntry
 
 SECRETS_DIR = "/run/secrets"
@@ -107,6 +108,8 @@ def _device_file(file: YamlCursor, target: str, at: YamlCursor) -> Iterator[Tran
 
 
 def _variable(project: ComposeProject, name: YamlCursor) -> str:
+    if name.text() in protected_variables.PROTECTED_VARIABLES:
+        raise name.error(protected_variables.explain_refusal(name.text()))
     text = project.variables.get(name.text())
     if text is None:
         raise name.error(f"cannot read {name.text()}: it is not set")

@@ -20,6 +20,7 @@ from edge.ctl.compose.document.nodes import (
 )
 from edge.ctl.compose.models import ComposeService, ManifestField, Notice, SecretSource, Translation
 from edge.ctl.compose.service import passwords, syntax
+from edge.ctl.home import protected_variables
 
 _LITERAL_NAME = re.compile(r"[^$=]+=")
 
@@ -98,6 +99,8 @@ def entry_value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | N
     """
     if isinstance(at.node, ScalarNode) and at.node.variables:
         return at.node.text
+    if at.is_empty and name in protected_variables.PROTECTED_VARIABLES:
+        raise at.error(protected_variables.explain_refusal(name))
     if at.is_empty:
         return values.get(name)
     text = at.text()
@@ -136,7 +139,8 @@ def _read_env_files(
             raise origins[name].error(problem)
     for warning in parser.warnings:
         service.project.sources.warn(warning)
-    return {name: (text, origins[name]) for name, text in parser.variables.items()}
+    usable = service.project.sources.usable_variables(parser)
+    return {name: (text, origins[name]) for name, text in usable.items()}
 
 
 def _read_env_file(files: sources.SourceFiles, at: YamlCursor, parser: EnvFileParser) -> None:
