@@ -4,11 +4,12 @@
 only after a delay.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from edge.api.blobs import RELEASE_USERS, ImageStore
 from edge.api.hub import HubStorage
+from edge.text_utils import join_truncated
 from edge.units import DAY, MIB, format_size
 
 SHORT_LIFETIME_MAX = 7 * DAY
@@ -60,9 +61,18 @@ def diagnose_lapsed_revocations(problem: str) -> Diagnosis:
 def diagnose_lapsed_devices(operator: str) -> Diagnosis:
     """Return the diagnosis for device and site documents of a removed or expired operator."""
     return Diagnosis(
-        f"a removed or expired key of {operator} signed join tokens, approvals or site settings "
-        "in use; new devices reject them, and failover and replication can fail",
+        f"a removed or expired key of {operator} signed join tokens, approvals, site settings or "
+        "rollout commands in use; new devices reject them, and failover and replication can fail",
         f"edgectl operator countersign {operator}",
+    )
+
+
+def diagnose_missed_deletion(name: str, devices: Sequence[str]) -> Diagnosis:
+    """Return the diagnosis for a deletion that devices reject because its signer has lapsed."""
+    return Diagnosis(
+        f"{name} was deleted, but can still run on {join_truncated(devices)}: "
+        "the key that signed the deletion was removed or has expired",
+        f"edgectl delete {name}",
     )
 
 

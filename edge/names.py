@@ -53,6 +53,8 @@ NAME_RULE = "lower-case letters, digits and inner hyphens, at most 63"
 LABEL_KEY = re.compile(r"[a-z0-9]([a-z0-9._/-]{0,61}[a-z0-9])?")
 LABEL_VALUE = re.compile(r"([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?")
 FACT_PREFIX = "fact."
+APPROVAL_LABEL = "tutti.approval"
+"""The reserved label of device settings that approve nothing; see `edge.trust.approvals`."""
 SLOT = re.compile(
     r"(?P<deployment>[a-z0-9-]+)/(?P<workload>[a-z0-9-]+)"
     r"(\.(?P<index>[1-9][0-9]{0,4})|@(?P<node>[a-z0-9-]+)|~(?P<site>[a-z0-9-]+))"

@@ -91,9 +91,15 @@ PARTS = {
     "succession": Part(
         8,
         "replaced operators, canaries and voters",
-        integration("operator_succession unverified_revisions replaced_canaries_and_voters"),
+        integration(
+            "operator_succession unverified_revisions replaced_canaries_and_voters approvals"
+        ),
     ),
-    "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
+    "secrets": Part(
+        5,
+        "secret rotation under faults, and removal",
+        integration("secret_rotation secret_removal"),
+    ),
     "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
     "workloads": Part(
         18,
@@ -196,7 +202,8 @@ PARTS = {
         10,
         "the dashboard, remote access, permissions and edgectl",
         integration(
-            "browser pictures host_access command_server secret_recipients read_access macos audit"
+            "browser pictures host_access command_server secret_recipients read_access macos audit "
+            "dashboard_workers parallel_commands"
         ),
     ),
     "registries": Part(

@@ -82,7 +82,11 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     sealed: Annotated[tuple[str, ...], doc("names of the secrets the device can read")] = ()
     voucher: Annotated[str, doc("the join token the device enrolled with")] = ""
     member: Annotated[str, doc("digest of the device's enrolment record")] = ""
-    node_version: Annotated[Counter, doc("version of the device's approval record, or 0")] = 0
+    node_version: Annotated[Counter, doc("version of the device's signed settings, or 0")] = 0
+    approved_scopes: Annotated[
+        tuple[str, ...] | None,
+        doc("the scopes whose secrets the device may get; an empty name stands for all"),
+    ] = None
     held: Annotated[dict[str, Counter], doc("signed document → its version on the device")] = {}
     alarm: Annotated[str, doc("a problem with the device's identity, such as a cloned key")] = ""
     reason: Annotated[str, doc("why the device is in this state")] = ""

@@ -7,7 +7,7 @@ the next command to run. Rules shared with the hub's alerts are in `edge.health_
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
 from msgspec import Struct, field
@@ -94,6 +94,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
     lapsed_operators: tuple[str, ...] = ()
     """The removed or expired operators whose devices need a countersignature."""
+    missed_deletions: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """Deployment name → the devices that still have it, and reject its deletion."""
     lapsed_rollbacks: Mapping[str, str] = field(default_factory=dict)
     """Deployment name → why new devices would reject the revision that it rolled back to."""
     lapsed_revisions: Mapping[str, str] = field(default_factory=dict)
@@ -206,6 +208,8 @@ def broker_test_to_finding(check: BrokerCheck) -> Finding:
 def _documents(fleet: DoctorInput) -> Iterator[Finding]:
     for name in fleet.lapsed_operators:
         yield problem_finding("documents", *health_rules.diagnose_lapsed_devices(name))
+    for name, devices in fleet.missed_deletions.items():
+        yield problem_finding("documents", *health_rules.diagnose_missed_deletion(name, devices))
     advice = (
         "if a removed operator signed it, deploy or set it again; "
         "after a hub restore, wait for the hub to recover it from the devices"

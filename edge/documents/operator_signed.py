@@ -2,16 +2,18 @@
 
 from typing import Annotated, Literal
 
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from edge import model
 from edge.documents.base import Box, Document, Id, Ids, Parent, Recipient, Scheduling, SecretName
 from edge.model import Since
-from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short, Text
+from edge.names import APPROVAL_LABEL, Counter, Digest, KeyText, Labels, Name, Seconds, Short, Text
 from edge.rollout.shapes import Rollout
 
 COMMAND_BODY_MAX = 16 * 1024
 """Maximum characters in a remote call's JSON arguments; larger data is streamed."""
+APPROVAL_PENDING = "pending"
+"""The `Node.approval_mark` of a device that may run nothing until it is approved."""
 
 
 class ImageOrigin(model.Value, frozen=True):
@@ -140,7 +142,7 @@ class Voucher(Document, frozen=True, tag="voucher"):
 
 
 class Node(Document, frozen=True, tag="node"):
-    """An operator's approval of a device, with its labels and scheduling state."""
+    """A device's labels and scheduling state, and its approval unless a reserved label is set."""
 
     name: Name
     device: Id
@@ -161,6 +163,20 @@ class Node(Document, frozen=True, tag="node"):
     def stream(self) -> str:
         """Return the name of the revision history of this device's labels and approval."""
         return f"node/{self.device}"
+
+    @property
+    def approval_mark(self) -> str | None:
+        """Return the value of the reserved label, or None if the signer approves the device."""
+        return self.labels.get(APPROVAL_LABEL)
+
+    def with_approval_mark(self, mark: str | None) -> "Node":
+        """Return this document with the reserved label set, or removed for None."""
+        if mark == self.approval_mark:
+            return self
+        labels = {key: value for key, value in self.labels.items() if key != APPROVAL_LABEL}
+        if mark is not None:
+            labels[APPROVAL_LABEL] = mark
+        return structs.replace(self, labels=labels)
 
 
 class Voters(Document, frozen=True, tag="voters"):
@@ -234,6 +250,11 @@ class Secret(Document, frozen=True, tag="secret"):
     def stream(self) -> str:
         """Return the name of this secret's revision history; each recipient has its own."""
         return f"secret/{self.name}/{self.recipient}"
+
+    @property
+    def is_removed(self) -> bool:
+        """Return whether this version removes the secret; every release stores it over the last."""
+        return not self.box
 
 
 class SecretValue(Document, frozen=True, tag="secret-value"):

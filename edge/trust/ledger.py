@@ -41,6 +41,7 @@ from edge.documents import (
     Voucher,
 )
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.trust import grants
 from edge.trust.grants import ReleaseHead
 from edge.trust.verdict import Accepted, Known
@@ -123,6 +124,8 @@ class Ledger:
     """Device name → the ID of the first unrevoked device with that name, else of the last one."""
     uses: dict[str, set[str]] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
+    """Device ID → its newest settings, without the reserved label that `approval_marks` holds."""
+    approval_marks: dict[str, str] = field(default_factory=dict)
     approvals: dict[str, Approval] = field(default_factory=dict)
     deployments: dict[str, Deployment] = field(default_factory=dict)
     assignment: Assignment | None = None
@@ -204,6 +207,8 @@ class Ledger:
         It needs an operator's approval only if its join token requires that. If the
         token's document is lost, the devices that joined with it are not affected.
         """
+        if self.approval_marks.get(device) == APPROVAL_PENDING:
+            return False
         source = self.word_on(device)
         return device in self.members and not (isinstance(source, Voucher) and source.approve)
 
@@ -282,6 +287,8 @@ class Ledger:
         name, _, recipient = stream.removeprefix("secret/").rpartition("/")
         self.revision += 1
         self.secrets.get(name, {}).pop(recipient, None)
+        if not self.secrets.get(name):
+            self.secrets.pop(name, None)
 
     def take_over(self, other: "Ledger") -> None:
         """Replace this store's contents with another's, which was reloaded after a failed write."""
@@ -309,7 +316,10 @@ class Ledger:
             case Member():
                 self._enrol(document, digest)
             case Node():
-                self.nodes[document.device] = document
+                self.nodes[document.device] = document.with_approval_mark(None)
+                self.approval_marks.pop(document.device, None)
+                if document.approval_mark is not None:
+                    self.approval_marks[document.device] = document.approval_mark
             case _:
                 self._index_work(document)
 
@@ -321,6 +331,8 @@ class Ledger:
             case Tombstone():
                 self.deployments.pop(document.name, None)
                 self.deleted_at[document.name] = document.issued_at
+            case Secret() if document.is_removed:
+                self.forget_secret(document.stream)
             case Secret():
                 recipients = self.secrets.setdefault(document.name, {})
                 recipients[document.recipient] = document.version
@@ -342,8 +354,12 @@ class Ledger:
                 self.signed[document.stream] = signers
             case Voters() | SiteSettings():
                 self.signed[document.stream] = signers
+            case Tombstone() | Control() | Maintenance() if not self.me:  # saves a device's memory
+                self.signed[document.stream] = signers
             case Tombstone():
                 self.signed.pop(document.stream, None)
+            case Node() if document.approval_mark is not None:
+                self.signed[document.stream] = signers
             case Node() if signers:
                 self.signed[document.stream] = signers
                 approval = Word(signers=tuple(sorted(signers)), scope=document.scope)

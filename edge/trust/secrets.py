@@ -8,7 +8,7 @@ Scopes are compared at decryption, because a secret may arrive before its deploy
 from edge import documents, envelope, sealing
 from edge.documents import Operator, Secret, SecretValue, Trust
 from edge.errors import TrustError, WireError
-from edge.trust import authority
+from edge.trust import approvals, authority
 from edge.trust.ledger import Ledger
 from edge.trust.verdict import Refused
 
@@ -37,11 +37,16 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
 
     "" stands for the whole fleet, and is valid for every scope.
     """
+    scopes: set[str] = set()
     enrolled, approval = ledger.members.get(device), ledger.approvals.get(device)
-    if enrolled is None or approval is None or approval.member != enrolled.digest:
-        return frozenset()
-    current = (e for e in approval.words if authority.are_current_operators(ledger, e.signers))
-    return frozenset(each.scope for each in current)
+    if enrolled and approval and approval.member == enrolled.digest:
+        current = (e for e in approval.words if authority.are_current_operators(ledger, e.signers))
+        scopes.update(each.scope for each in current)
+    if device in ledger.approval_marks:
+        restated = approvals.newest_approval(ledger, device)
+        if restated and not restated.removed_keys(ledger):
+            scopes.add(restated.scope)
+    return frozenset(scopes)
 
 
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
@@ -65,6 +70,8 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
 
 def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
     """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key."""
+    if secret.is_removed:
+        raise _unusable(secret, "not-sealed-to-us", "it was removed")
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
         raise _unusable(secret, "out-of-scope", "its deployment belongs to another operator scope")

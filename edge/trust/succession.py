@@ -1,52 +1,106 @@
 """Rules for taking over the devices of an operator who was removed or has expired (lapsed).
 
 A new machine rejects what such an operator signed, and so does not recognise the older devices.
-Their approvals, voters and site settings can be signed again as new versions. A join token has only
-one version, and enrolment records refer to it for ever, so it gets a countersignature instead.
+A device that was offline rejects the deletions and rollout commands that it missed. Most of these
+documents can be signed again as new versions. A join token has only one version, and enrolment
+records refer to it for ever, so it gets a countersignature instead.
 """
 
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 
 from msgspec import structs
 
 from edge import envelope
-from edge.documents import Node, SiteSettings, Voters, Voucher
+from edge.documents import Control, Maintenance, Node, SiteSettings, Tombstone, Voters, Voucher
 from edge.sealing import Signer
-from edge.trust import authority
+from edge.trust import approvals, authority
 from edge.trust.judge import judge
 from edge.trust.ledger import Ledger
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
-DeviceDocument = Voucher | Node | Voters | SiteSettings
+CountersignedDocument = Voucher | Node | Voters | SiteSettings | Maintenance | Control | Tombstone
+"""The kinds that a person can check from one line. The others hold code, secrets or credentials."""
+DeviceVersions = Iterable[tuple[str, Iterable[tuple[str, int]]]]
+"""Each device's name, with the names and versions of the documents that it reports."""
 
 
-def lapsed_documents(ledger: Ledger, now: float) -> dict[str, list[DeviceDocument]]:
-    """Return the device and site documents that new machines would reject, by signer's name."""
+def lapsed_documents(
+    ledger: Ledger, now: float, deletions: Iterable[Tombstone] = ()
+) -> dict[str, list[CountersignedDocument]]:
+    """Return the documents in use that need a countersignature, by the lapsed operator's name.
+
+    Of a fleet's many deletions, only ``deletions`` are checked: see `missed_deletions`.
+    """
 
     @cache  # thousands of devices share a few signers
-    def lapsed_operator(signers: frozenset[str]) -> str:
-        if not isinstance(authority.verified_signing_operators(ledger, signers, now), Refused):
-            return ""
-        return min((ledger.operators[key].name for key in signers), default="")
+    def lapsed_signer(signers: frozenset[str]) -> str:
+        return lapsed_operator(ledger, signers, now)
 
-    lapsed: dict[str, list[DeviceDocument]] = {}
-    if any(map(lapsed_operator, set(ledger.signed.values()))):
-        for document in _documents_in_use(ledger):
-            if name := lapsed_operator(ledger.signed.get(document.stream, frozenset())):
+    lapsed: dict[str, list[CountersignedDocument]] = {}
+    if has_lapsed_operator(ledger, now):
+        for document in (*_documents_in_use(ledger, now), *deletions):
+            name = lapsed_signer(ledger.signed.get(document.stream, frozenset()))
+            if not name and isinstance(document, Node):
+                name = _removed_approver(ledger, document.device)
+            if name:
                 lapsed.setdefault(name, []).append(document)
     return lapsed
 
 
-def _documents_in_use(ledger: Ledger) -> tuple[DeviceDocument, ...]:
+def has_lapsed_operator(ledger: Ledger, now: float) -> bool:
+    """Return whether any key that the fleet ever trusted can no longer sign alone."""
+    return any(lapsed_operator(ledger, frozenset({key}), now) for key in ledger.operators)
+
+
+def lapsed_operator(ledger: Ledger, signers: frozenset[str], now: float) -> str:
+    """Return the operator whose lapse makes new machines reject these signers, or ""."""
+    if not isinstance(authority.verified_signing_operators(ledger, signers, now), Refused):
+        return ""
+    return min((ledger.operators[k].name for k in signers & ledger.operators.keys()), default="")
+
+
+def missed_deletions(
+    ledger: Ledger, reported: DeviceVersions, now: float
+) -> Mapping[str, Sequence[str]]:
+    """Return deployment name → the devices that still have it, and reject its deletion."""
+    missed: dict[str, set[str]] = {}
+    if not has_lapsed_operator(ledger, now):
+        return {}
+    for device, versions in reported:
+        for stream, version in versions:
+            kind, _, name = stream.partition("/")
+            is_deleted = kind == "deployment" and ledger.has_ended(name)
+            if is_deleted and (version,) < ledger.heads[stream].counter:
+                missed.setdefault(name, set()).add(device)
+    return {
+        name: sorted(devices)
+        for name, devices in sorted(missed.items())
+        if authority.lapsed_signers(ledger, f"deployment/{name}", now)
+    }
+
+
+def _removed_approver(ledger: Ledger, device: str) -> str:
+    """Return a removed operator on whom a device's restated approval depends, or ""."""
+    if device not in ledger.approval_marks:
+        return ""
+    restated = approvals.newest_approval(ledger, device)
+    removed = restated.removed_keys(ledger) if restated else ()
+    return min((ledger.operators[key].name for key in removed), default="")
+
+
+def _documents_in_use(ledger: Ledger, now: float) -> Iterator[CountersignedDocument]:
     devices = [each for each in ledger.members if not ledger.is_revoked(each)]
     tokens = {ledger.members[each].member.voucher for each in devices}
-    return (
-        *(each for each in ledger.vouchers.values() if each.id in tokens),
-        *(ledger.nodes[each] for each in devices if each in ledger.nodes),
-        *ledger.voters.values(),
-        *ledger.newest(SiteSettings).values(),
-    )
+    yield from (each for each in ledger.vouchers.values() if each.id in tokens)
+    yield from (ledger.nodes[each] for each in devices if each in ledger.nodes)
+    yield from ledger.voters.values()
+    yield from ledger.newest(SiteSettings).values()
+    yield from (each for each in ledger.newest(Maintenance).values() if each.until > now)
+    for name, command in ledger.controls.items():
+        if name in ledger.deployments and ledger.deployments[name].version == command.target:
+            yield command
 
 
 def lapsed_rollback_target(data: bytes, ledger: Ledger, now: float) -> str:

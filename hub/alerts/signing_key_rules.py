@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from edge import health_rules
+from edge.documents import Report
 from edge.trust import authority, release_rules, succession
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
@@ -48,8 +49,24 @@ def check_lapsed_signers(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         yield DetectedProblem(
             kind="certificate-ending", subject=f"devices of {name}", text=text, advice=advice
         )
+    yield from _check_deletions(snapshot)
     if problem := authority.lapsed_signers(ledger, "revocation", snapshot.now):
         text, advice = health_rules.diagnose_lapsed_revocations(problem)
         yield DetectedProblem(
             kind="certificate-ending", subject="revocation list", text=text, advice=advice
         )
+
+
+def _check_deletions(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    devices = snapshot.approved_devices
+    reported = ((each.name, _versions(each.latest.report)) for each in devices if each.latest)
+    missed = succession.missed_deletions(snapshot.view.ledger, reported, snapshot.now)
+    for name, holders in missed.items():
+        text, advice = health_rules.diagnose_missed_deletion(name, holders)
+        yield DetectedProblem(
+            kind="certificate-ending", subject=f"deletion of {name}", text=text, advice=advice
+        )
+
+
+def _versions(report: Report) -> Iterator[tuple[str, int]]:
+    return ((each.stream, each.version) for each in report.held)

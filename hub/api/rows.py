@@ -37,6 +37,7 @@ from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, wo
 from edge.placement import Placement, Unmatched, Unplaced, cdi
 from edge.replicated_data import replicating_workload
 from edge.text_utils import join_truncated
+from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
 from hub.api import takeover_reasons
 from hub.api.takeover_reasons import FailoverCandidates
@@ -115,6 +116,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         sealed=tuple(sorted(view.sealed.get(device.device, ()))),
         voucher=member.member.voucher,
         member=member.digest,
+        approved_scopes=tuple(sorted(approvers(view.ledger, device.device))),
         node_version=document.version if document else 0,
         held={each.stream: each.version for each in report.held} if report else {},
         alarm=view.alarms.get(device.device, ""),

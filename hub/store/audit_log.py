@@ -96,7 +96,7 @@ def _entry(
     key: str, row: DocumentRow, sealed: envelope.Envelope, document: Document
 ) -> dict[str, Any]:
     data = row.envelope
-    if isinstance(document, Secret):
+    if isinstance(document, Secret) and not document.is_removed:
         data = audit.extract_secret_record(document, sealed)
     item = AuditItem(
         at=row.at,

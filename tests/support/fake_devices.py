@@ -156,7 +156,9 @@ class FakeDevice:
         self.ledger.record(verdict)
         if isinstance(document, Assignment):
             self.workloads = document.replicas
-        if isinstance(document, Secret):
+        if isinstance(document, Secret) and not document.box:
+            self.secrets.pop(document.name, None)
+        elif isinstance(document, Secret):
             opened = trust.open_secret(document, self._seal, self.ledger)
             self.secrets[document.name] = opened
 

@@ -6,10 +6,10 @@ from typing import TypeVar
 from msgspec import Struct, field
 
 from edge.ctl.failover.voters import VOTERS_MAX
+from edge.ctl.fleet.approval import label_problem
 from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
-from edge.names import FACT_PREFIX
 
 FLEET_FILE_NAME = "fleet.toml"
 T = TypeVar("T")
@@ -69,9 +69,8 @@ def _labels(table: TomlTable) -> dict[str, str]:
     table.check_keys(NODE_TABLE_KEYS)
     for key, value, at in table.read_entries("labels"):
         text = f"{key}={convert_or_raise_at(value, scalars.parse_text, at)}"
-        convert_or_raise_at(text, converters.parse_label, at)
-        if key.startswith(FACT_PREFIX):
-            raise at.error(f"cannot set {key}: `fact.` labels are reported by the device")
+        if problem := label_problem(key, text.removeprefix(f"{key}=")):
+            raise at.error(f"cannot set the label {text!r}: {problem}")
         labels[key] = text.partition("=")[2]
     return labels
 

@@ -43,7 +43,8 @@ def plan_voter_changes(
         return
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     opened.print_warnings()
-    ledger, new = opened.ledger, {each.device for each in approvals}
+    ledger = opened.ledger
+    new = {each.device for each in approvals if each.approval_mark is None}
     enrolled = approval.list_enrolled_devices(ledger)
     approved = [each for each in enrolled if each.id in new or ledger.may_run(each.id)]
     reporting = {each.id for each in rows if each.reporting}

@@ -27,13 +27,14 @@ def _summarise(document: Document) -> Iterator[str]:
         case documents.RestrictedKeys():
             titles = (each.title for each in reversed(document.keys) if not each.is_removed)
             yield f"listed now: {join_truncated(titles) or 'no key'}"
-        case documents.Tombstone():
+        case documents.Tombstone() | documents.Secret(is_removed=True):
             yield "deleted"
         case documents.Control() | documents.Upgrade():
             yield f"{document.action} revision {document.target}"
         case documents.Node():
             yield f"{document.scheduling} at site {document.site}"
             yield tables.format_labels(document.labels)
+            yield "" if document.approval_mark is None else "approval unchanged"
         case documents.Voucher():
             yield f"join token for {pluralise(document.uses, 'device')} at site {document.site}"
         case documents.Revocation():

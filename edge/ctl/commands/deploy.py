@@ -137,9 +137,11 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
 def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.
 
-    On a terminal, it shows the effects and asks for confirmation first.
+    On a terminal, it shows the effects and asks for confirmation first. While a device still
+    reports a deleted deployment, this signs the deletion again.
     """
     from edge.ctl.deploy import network_policy, watch
+    from edge.ctl.fleet import countersigning
     from edge.ctl.fleet.fleet import open_fleet
     from edge.ctl.output.exits import not_found
     from edge.ctl.rollout import drain_status
@@ -148,10 +150,16 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
         fleet.refresh_keys_and_documents("deployment/")
         deployments = fleet.ledger.deployments
         before = fleet.unverified_deployment(name) or deployments.get(name)
-        if before is None:
+        if before is not None:
+            effects = [
+                *drain_status.describe_deletion(before, fleet.hub.replicas(name)),
+                *network_policy.connections_lost_by_delete(deployments, name),
+            ]
+        elif countersigning.is_deletion_unfinished(fleet, name):
+            effects = [f"{name} was deleted before, but a device still reports it"]
+        else:
             raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
-        effects = drain_status.describe_deletion(before, fleet.hub.replicas(name))
-        for line in (*effects, *network_policy.connections_lost_by_delete(deployments, name)):
+        for line in effects:
             terminal.print_message(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)

@@ -87,9 +87,17 @@ def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
     return (f"{key:12} {value}" for key, value in pairs if value)
 
 
+def _format_approval(row: NodeRow) -> str:
+    scopes = row.approved_scopes
+    if scopes is None and row.node_version:
+        return "for workloads; this older hub does not report the approval for secrets"
+    if scopes:
+        return "by an operator" if "" in scopes else f"for the secrets of scope {', '.join(scopes)}"
+    return "for workloads, not for secrets" if row.approved else "not yet"
+
+
 def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
     seen = f"{tables.format_age(row.last_seen, now)} ago" if row.last_seen else "never"
-    approval = "for workloads (by its join token), not for secrets" if row.approved else "not yet"
     pairs = [
         ("name", row.name),
         ("id", row.id),
@@ -97,7 +105,7 @@ def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
         ("site", row.site),
         ("labels", tables.format_labels(row.labels)),
         ("scheduling", row.scheduling),
-        ("approved", "by an operator" if row.node_version else approval),
+        ("approved", _format_approval(row)),
         ("join token", row.voucher),
         ("address", row.address),
         ("last seen", seen),

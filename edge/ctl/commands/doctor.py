@@ -96,6 +96,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)
     operator, ends_at = _operator(fleet)
     rollouts = tuple(_rollouts(fleet))
+    review = countersigning.fetch_for_review(fleet)
     return DoctorInput(
         now=fleet.now(),
         operator=operator,
@@ -139,7 +140,8 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
-        lapsed_operators=countersigning.lapsed_operators(fleet),
+        lapsed_operators=tuple(sorted(succession.lapsed_documents(review.ledger, fleet.now()))),
+        missed_deletions=review.missed_deletions,
         lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
         lapsed_revisions=dict(_lapsed_revisions(fleet)),
     )

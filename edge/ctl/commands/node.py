@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 import click
 
-from edge import placement, trust
+from edge import placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
@@ -25,6 +25,7 @@ from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume
 from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
+from edge.trust import approvals
 
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
@@ -51,8 +52,9 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
             if _is_approved(fleet, device):
                 terminal.print_message(f"{device.name} is approved already")
                 continue
-            _warn_if_suspicious(fleet, device)
-            documents.append(fleet.next_device_settings_version(device))
+            if _warn_if_suspicious(fleet, device) and sys.stdin.isatty():
+                click.confirm("Approve it anyway?", abort=True, err=True)
+            documents.append(fleet.next_device_approval(device))
         _submit(fleet, documents, lambda document: f"approved ({document.device})")
 
 
@@ -69,26 +71,34 @@ def label(
 
     If the change would move a replica away from its data, this warns and, on a terminal, asks for
     confirmation.
+
+    Without --site, this also approves a device that was never approved, unless its join token may
+    have leaked.
     """
     if site:
         labels = (name, *labels)
     elif not labels:
         raise click.UsageError("give a label after the name, such as: n1 role=sensor")
     with open_fleet(opts.context) as fleet:
-        devices = _approved_at_site(fleet, site) if site else _find(fleet, (name,))
+        devices = _configured_at_site(fleet, site) if site else _find(fleet, (name,))
         changed = []
+        is_approval = False
         for device in devices:
-            document = approval.with_label_changes(_next_document(fleet, device), labels)
-            if document.labels == device.labels:
+            settings = fleet.next_device_settings_version(device)
+            document = approval.with_label_changes(settings, labels)
+            if document == settings:
                 terminal.print_message(f"{device.name} already has these labels")
-            else:
-                changed.append(document)
+                continue
+            is_approval = not site and _is_approved_by_label(fleet, device)
+            changed.append(document.with_approval_mark(None) if is_approval else document)
         warnings = evictions.label_eviction_warnings(fleet, changed)
         for warning in warnings:
             terminal.print_message(f"  warning: {warning}")
         if warnings and not yes and sys.stdin.isatty():
             click.confirm("Change the labels anyway?", abort=True, err=True)
         _submit(fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels")
+        if is_approval:
+            terminal.print_message(f"{name}: also approved the device ({devices[0].id})")
 
 
 @node.command()
@@ -239,7 +249,9 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
 def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:
     documents = []
     for device in _find(fleet, names):
-        document = approval.with_scheduling_state(_next_document(fleet, device), scheduling)
+        document = approval.with_scheduling_state(
+            fleet.next_device_settings_version(device), scheduling
+        )
         if _is_unchanged(device, document):
             terminal.print_message(f"{device.name} is {scheduling} already")
         else:
@@ -312,7 +324,10 @@ def _submit_drain(
     for device in devices:
         mode = modes[device.name]
         document = approval.with_scheduling_state(
-            _next_document(fleet, device), "drained", leave_data=leave_data, move_data=mode
+            fleet.next_device_settings_version(device),
+            "drained",
+            leave_data=leave_data,
+            move_data=mode,
         )
         is_retry = (mode or leave_data) and move_progress.failed_moves(rows, (device.name,))
         if device.node and _is_unchanged(device, document) and not is_retry:
@@ -327,6 +342,7 @@ def _submit_drain(
 
 def _is_unchanged(device: EnrolledDevice, new: Node) -> bool:
     old = device.node
+    new = new.with_approval_mark(None)
     return old is not None and (old.scheduling, old.labels) == (new.scheduling, new.labels)
 
 
@@ -372,10 +388,10 @@ def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
     return tuple(known[name] for name in dict.fromkeys(names))
 
 
-def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
-    """Return the approved devices of a site; raise if the site has no device.
+def _configured_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
+    """Return the devices of a site that have signed settings; raise if the site has no device.
 
-    Unapproved devices are skipped, because labelling one would approve it as a side effect.
+    The others are skipped, because a label could send workloads to a device that nobody checked.
     """
     _find(fleet, ())
     every = approval.list_enrolled_devices(fleet.ledger)
@@ -408,32 +424,33 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     return {name: {**unverified, **verified}[name] for name in dict.fromkeys(names)}
 
 
-def _next_document(fleet: Fleet, device: EnrolledDevice) -> Node:
-    """Return the next version of a device's signed settings (labels and scheduling state).
-
-    Signing it also approves the device, so a notice is printed if the device is not approved yet.
-    """
-    if device.node is None:
-        _warn_if_suspicious(fleet, device)
-    if not _is_approved(fleet, device):
-        terminal.print_message(f"{device.name}: this also approves the device ({device.id})")
-    return fleet.next_device_settings_version(device)
+def _is_approved_by_label(fleet: Fleet, device: EnrolledDevice) -> bool:
+    """Return whether labelling a device by name approves it; ask if the device is suspicious."""
+    if not fleet.was_never_approved(device):
+        return False
+    if not _warn_if_suspicious(fleet, device):
+        return True
+    if sys.stdin.isatty():
+        return click.confirm("Approve it anyway?", abort=True, err=True)
+    advice = f"if it is yours, run `edgectl node approve {device.name}`"
+    terminal.print_message(f"{device.name} stays unapproved; {advice}")
+    return False
 
 
 def _is_approved(fleet: Fleet, device: EnrolledDevice) -> bool:
-    """Return whether a device is already approved for both workloads and secrets."""
-    scopes = trust.approvers(fleet.ledger, device.id)
-    has_document = device.node and device.node.member == device.enrolled.digest
-    return bool(has_document and scopes & {"", fleet.local_operator.scope.name})
+    """Return whether a device's newest document, which is all that devices store, approves it."""
+    newest = approvals.newest_approval(fleet.ledger, device.id)
+    if newest is None or newest.removed_keys(fleet.ledger):
+        return False
+    return newest.scope in {"", fleet.local_operator.scope.name}
 
 
-def _warn_if_suspicious(fleet: Fleet, device: EnrolledDevice) -> None:
+def _warn_if_suspicious(fleet: Fleet, device: EnrolledDevice) -> bool:
+    """Warn and return True if a device's join token may have leaked."""
     why = approval.bulk_approval_blocker(device, fleet.ledger, fleet.store.first_seen, fleet.now())
-    if why is None:
-        return
-    terminal.print_message(f"warning: {device.name} ({device.id}): {why}")
-    if sys.stdin.isatty():
-        click.confirm("Approve it anyway?", abort=True, err=True)
+    if why is not None:
+        terminal.print_message(f"warning: {device.name} ({device.id}): {why}")
+    return why is not None
 
 
 def _submit(fleet: Fleet, documents: list[Node], result: Callable[[Node], str]) -> None:

@@ -10,7 +10,14 @@ import msgspec
 from edge import documents, health_rules
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.countersign import countersign
-from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
+from edge.ctl.fleet import (
+    approval,
+    countersigning,
+    leftovers,
+    mqtt_certificates,
+    restricted_keys,
+    trust_chain,
+)
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -129,7 +136,7 @@ def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: fl
         for line in signed.lines():
             terminal.print_message(f"warning: the replaced key signed {line}")
         _renew_revocation_list(fleet)
-        _warn_of_lapsed_devices(fleet)
+        _warn_of_lapsed_documents(fleet, entry.name)
 
 
 def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
@@ -226,12 +233,23 @@ def remove(
             terminal.print_message(f"  it signed {line}")
         _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
         _renew_revocation_list(fleet)
-        _warn_of_lapsed_devices(fleet)
+        _warn_of_lapsed_documents(fleet, name)
 
 
-def _warn_of_lapsed_devices(fleet: Fleet) -> None:
-    for name in sorted(succession.lapsed_documents(fleet.ledger, fleet.now())):
-        text, advice = health_rules.diagnose_lapsed_devices(name)
+def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
+    try:
+        review = countersigning.fetch_for_review(fleet, countersigning.ALL_PREFIXES)
+    except EdgeError as error:  # the key is removed all the same
+        terminal.print_message(f"warning: cannot list what else {former} signed: {error}")
+        return
+    for step in review.manual_steps(former, fleet.now()):
+        terminal.print_message(f"warning: new machines reject {step}")
+    lapsed = sorted(succession.lapsed_documents(review.ledger, fleet.now()))
+    missed = review.missed_deletions.items()
+    for text, advice in (
+        *map(health_rules.diagnose_lapsed_devices, lapsed),
+        *(health_rules.diagnose_missed_deletion(name, devices) for name, devices in missed),
+    ):
         terminal.print_message(f"warning: {text}; run `{advice}`")
 
 

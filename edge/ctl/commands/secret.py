@@ -12,6 +12,7 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import (
     approval_prompt,
     distribution,
@@ -19,6 +20,7 @@ from edge.ctl.secrets import (
     login_recipients,
     recipients,
     registry_logins,
+    removal,
     rotation,
     sealed,
 )
@@ -149,6 +151,41 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     _require_delivered(*parts)
     if not (count or unverified) and not any(part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
+
+
+@secret.command()
+@click.argument("name", metavar="DEPLOYMENT/NAME")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@global_options
+def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
+    """Remove a secret's value from the hub and the devices.
+
+    Exits with 1 if the deployment still uses the secret. A device that is offline loses its copy
+    when it reconnects. On a terminal, this asks for confirmation first.
+    """
+    owner, _ = sealed.split_secret_name(name)
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.require_full_operator()
+        fleet.fetch(f"deployment/{owner}", f"secret/{name}/")
+        holders = removal.devices_with_value(fleet, name)
+        documents = removal.build_removals(fleet, name, is_on_device=bool(holders))
+        if not documents:
+            raise not_found(f"there is no secret {name!r}; see `edgectl secret list`")
+        replicas = fleet.hub.replicas(owner)
+        running = current_revision.fetch_all_running(fleet, replicas)
+        removal.require_unused(fleet, name, replicas, [e[owner] for e in running if owner in e])
+        if not yes and sys.stdin.isatty():
+            click.confirm(f"Permanently remove secret {name}?", abort=True, err=True)
+        fleet.submit(*documents)
+    terminal.print_message(f"{name}: removed")
+    if revoked := [row.name for row in holders if row.state == "revoked"]:
+        terminal.print_message(
+            f"warning: revoked devices keep the value: {join_truncated(revoked)}"
+        )
+    if offline := [row.name for row in holders if not row.reporting and row.name not in revoked]:
+        problem = "offline devices keep the value until they reconnect"
+        terminal.print_message(f"warning: {problem}: {join_truncated(offline)}")
 
 
 @secret.command("list")

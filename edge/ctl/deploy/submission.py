@@ -13,7 +13,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
-from edge.documents import Deployment, Document
+from edge.documents import Deployment, Document, Node
 from edge.text_utils import join_truncated
 from edge.trust import grants, release_rules
 
@@ -121,11 +121,14 @@ def _print_notes(draft: PreparedDeploy) -> None:
 def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> None:
     """Sign and submit documents to the hub, keeping only the first for each device or deployment.
 
-    Duplicates arise because the same document both labels and approves a device.
+    Duplicates arise because the same document both labels and approves a device. An approval,
+    which has the new labels too, replaces a label update that is not a fleet-wide approval.
     """
     by_stream: dict[str, Document] = {}
     for document in documents:
-        by_stream.setdefault(document.stream, document)
+        first = by_stream.setdefault(document.stream, document)
+        if isinstance(first, Node) and (first.scope or first.approval_mark is not None):
+            by_stream[document.stream] = document
     if by_stream:
         opened.submit(*(_with_embedded_documents(opened, each) for each in by_stream.values()))
 

@@ -17,11 +17,22 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.documents import Node, Scheduling, Voucher
+from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.errors import ConfigError
-from edge.names import LABEL_KEY, is_label
-from edge.trust import Enrolled, Ledger
+from edge.names import APPROVAL_LABEL, FACT_PREFIX, LABEL_KEY, is_label
+from edge.trust import Enrolled, Ledger, approvals
 
-LABEL_SYNTAX_HINT = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys)"
+LABEL_KEY_RULE = (
+    "a key has at most 63 lower-case letters, digits, '.', '_', '-' and '/', "
+    "and starts and ends with a letter or digit"
+)
+LABEL_VALUE_RULE = (
+    "a value has at most 63 ASCII letters, digits, '.', '_' and '-', "
+    "and starts and ends with a letter or digit"
+)
+RESERVED_LABEL_PROBLEM = (
+    f"{APPROVAL_LABEL} is reserved; approve devices with `edgectl node approve`"
+)
 
 
 class EnrolledDevice(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,7 +42,7 @@ class EnrolledDevice(msgspec.Struct, frozen=True, kw_only=True):
     site: str
     labels: Mapping[str, str]
     node: Node | None
-    """The device's newest operator-signed labels and approval; None if it was never approved."""
+    """The device's newest verified settings, if any. They need not be an approval."""
 
     @property
     def name(self) -> str:
@@ -79,7 +90,28 @@ def build_device_approval(device: EnrolledDevice, version: int, scope: str, now:
         labels=dict(device.labels),
         scheduling=device.node.scheduling if device.node else "active",
         scope=scope,
-    )
+    ).with_approval_mark(None)  # an older edgectl may have copied it into the join token
+
+
+def with_unchanged_approval(
+    node: Node, ledger: Ledger, signer: str, unverified: Node | None = None
+) -> Node:
+    """Return a device's next settings, marked so that signing them approves nothing new.
+
+    ``signer`` is the operator's public key. ``unverified`` is the hub's newest version, if this
+    machine rejected it.
+    """
+    if kept := approvals.approval_to_restate(ledger, node.device, signer):
+        mark = approvals.encode_mark(kept.keys - {signer})
+        return replace(node, scope=kept.scope).with_approval_mark(mark)
+    if unverified is not None:
+        mark = unverified.approval_mark
+    elif node.device in ledger.nodes:
+        mark = ledger.approval_marks.get(node.device)
+    else:
+        mark = approvals.NEVER_APPROVED if ledger.may_run(node.device) else APPROVAL_PENDING
+    is_new = approvals.is_never_approved(mark)
+    return node.with_approval_mark(mark if is_new else approvals.UNVERIFIED)
 
 
 def with_scheduling_state(
@@ -114,6 +146,8 @@ def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
     """Return a device's signed settings with labels set (``key=value``) or removed (``key-``)."""
     labels = dict(node.labels)
     for change in changes:
+        if change == f"{APPROVAL_LABEL}-":
+            raise ConfigError(f"cannot remove the label: {RESERVED_LABEL_PROBLEM}")
         if change.endswith("-") and LABEL_KEY.fullmatch(change[:-1]):
             labels.pop(change[:-1], None)
         else:
@@ -126,13 +160,23 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
     labels: dict[str, str] = {}
     for text in texts:
         key, separator, value = text.partition("=")
-        if not separator or not is_label(key, value):
-            hint = "; `fact.` labels are set by the device itself" if "fact." in key else ""
-            raise ConfigError(f"cannot use the label {text!r}: {LABEL_SYNTAX_HINT}{hint}")
+        if problem := label_problem(key, value) if separator else "write key=value":
+            raise ConfigError(f"cannot use the label {text!r}: {problem}")
         if key in labels:
             raise ConfigError(f"cannot set the label {key!r} twice")
         labels[key] = value
     return labels
+
+
+def label_problem(key: str, value: str) -> str:
+    """Return why an operator cannot set a label, or ""."""
+    if key == APPROVAL_LABEL:
+        return RESERVED_LABEL_PROBLEM
+    if key.startswith(FACT_PREFIX):
+        return "`fact.` labels are reported by the device itself"
+    if not LABEL_KEY.fullmatch(key):
+        return LABEL_KEY_RULE
+    return "" if is_label(key, value) else LABEL_VALUE_RULE
 
 
 def _device(ledger: Ledger, enrolled: Enrolled) -> EnrolledDevice:

@@ -1,18 +1,51 @@
-"""Fetches the device and site documents of a removed or expired operator, and signs them again."""
+"""Fetches the documents of a removed or expired operator, and signs them again."""
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import trust
-from edge.ctl.fleet import leftovers
+from edge.ctl.fleet import leftovers, rejections
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
-from edge.documents import Node, SiteSettings, Voters, Voucher
+from edge.ctl.output import tables
+from edge.documents import (
+    Control,
+    Maintenance,
+    Node,
+    SiteSettings,
+    Tombstone,
+    Voters,
+    Voucher,
+    kinds,
+)
 from edge.errors import ConfigError
-from edge.trust import Accepted, Known, Ledger, Refused, authority, succession
-from edge.trust.succession import DeviceDocument
+from edge.text_utils import join_truncated
+from edge.trust import (
+    Accepted,
+    Known,
+    Ledger,
+    Refused,
+    approvals,
+    authority,
+    operator_rules,
+    succession,
+)
+from edge.trust.succession import CountersignedDocument
+
+REVIEWED_PREFIXES = (
+    *DEVICE_DOCUMENT_PREFIXES,
+    *("voters/", "site/", "maintenance/", "deployment/", "control/"),
+)
+"""The documents that decide what needs a countersignature, in the order of verification."""
+ALL_PREFIXES = REVIEWED_PREFIXES + tuple(
+    prefix
+    for prefix, kind in kinds.STORED_KINDS.items()
+    if operator_rules.RULES.keys() & kind.types and not f"{prefix}/".startswith(REVIEWED_PREFIXES)
+)
+"""Those, and every other kind that operators sign."""
 
 
 class Review(Struct, frozen=True, kw_only=True):
@@ -21,8 +54,29 @@ class Review(Struct, frozen=True, kw_only=True):
     ledger: Ledger
     verdicts: Mapping[str, Accepted | Known]
     """The verified documents, by name."""
+    missed_deletions: Mapping[str, Sequence[str]]
+    """Deployment name → the devices that still have it, and reject its deletion."""
 
-    def describe(self, document: DeviceDocument) -> str:
+    def lapsed_documents(self, now: float) -> dict[str, list[CountersignedDocument]]:
+        """Return the documents that need a countersignature, by the lapsed operator's name."""
+        verdicts = (self.verdicts.get(f"deployment/{name}") for name in self.missed_deletions)
+        deletions = (e.document for e in verdicts if e and isinstance(e.document, Tombstone))
+        return succession.lapsed_documents(self.ledger, now, deletions)
+
+    def manual_steps(self, operator: str, now: float) -> list[str]:
+        """Return a remedy for each document of a lapsed operator that is never countersigned."""
+        steps = set()
+        for verdict in self.verdicts.values():
+            document = verdict.document
+            if isinstance(document, CountersignedDocument):
+                continue
+            is_theirs = succession.lapsed_operator(self.ledger, verdict.signers, now) == operator
+            if is_theirs and not rejections.is_obsolete(document, {}, self.ledger, now):
+                remedy = rejections.format_remedy(document, operator)
+                steps.add(f"{rejections.format_title(document)}: {remedy}")
+        return sorted(steps)
+
+    def describe(self, document: CountersignedDocument) -> str:  # noqa: PLR0911 - one for each kind
         """Return one line with everything that a signature on the document would confirm."""
         match document:
             case Voucher():
@@ -30,13 +84,25 @@ class Review(Struct, frozen=True, kw_only=True):
                 return f"join token {document.id}, used by {names}: {_settings(document)}"
             case Node():
                 device = f"{document.name} ({document.device})"
-                return f"approval of {device}: {_settings(document)}, {document.scheduling}"
+                is_approval = approvals.newest_approval(self.ledger, document.device) is not None
+                subject = "approval of" if is_approval else "settings of the unapproved device"
+                return f"{subject} {device}: {_settings(document)}, {document.scheduling}"
             case Voters():
                 members = self.ledger.members
                 voters = (members[e].member.name if e in members else e for e in document.voters)
                 return f"voters of site {document.site}: {', '.join(voters)}"
             case SiteSettings():
                 return f"settings of site {document.site}: DNS {'on' if document.dns else 'off'}"
+            case Maintenance():
+                until = tables.format_time(document.until)
+                return f"maintenance of site {document.site}: until {until}"
+            case Control():
+                return f"rollout of {document.name}: {document.action} revision {document.target}"
+            case Tombstone():
+                devices = join_truncated(self.missed_deletions[document.name])
+                return f"deletion of {document.name}, which is still on {devices}"
+            case _:
+                assert_never(document)
 
 
 def _settings(document: Voucher | Node) -> str:
@@ -45,35 +111,50 @@ def _settings(document: Voucher | Node) -> str:
     return ", ".join((f"site {document.site}", *labels, scope))
 
 
-def fetch_for_review(fleet: Fleet) -> Review:
-    """Fetch the device and site documents, without changing what this machine trusts."""
+def fetch_for_review(fleet: Fleet, prefixes: Iterable[str] = REVIEWED_PREFIXES) -> Review:
+    """Fetch documents without changing what this machine trusts; none if no operator has lapsed."""
+    if not succession.has_lapsed_operator(fleet.ledger, fleet.now()):
+        return Review(ledger=fleet.ledger, verdicts={}, missed_deletions={})
+    fleet.sync_restricted_keys()  # a rollout command can be for a deploy key's revision
     ledger, verdicts = copy.deepcopy(fleet.ledger), {}
     everyone = (replace(e, expires_at=authority.TIMESTAMP_MAX) for e in ledger.operators.values())
     ledger.trust = replace(fleet.trusted_keys, operators=tuple(everyone))
-    for prefix in (*DEVICE_DOCUMENT_PREFIXES, "voters/", "site/"):
+    for prefix in prefixes:
         for data in fleet.hub.list_signed_documents(prefix):
             verdict = trust.judge(data, ledger, fleet.now(), is_held=True)
             if not isinstance(verdict, Refused):
                 ledger.record(verdict)
                 verdicts[verdict.document.stream] = verdict
     ledger.trust = fleet.trusted_keys
-    return Review(ledger=ledger, verdicts=verdicts)
+    reported = ((e.name, e.held.items()) for e in fleet.hub.nodes() if e.state != "revoked")
+    missed = succession.missed_deletions(ledger, reported, fleet.now())
+    return Review(ledger=ledger, verdicts=verdicts, missed_deletions=missed)
 
 
-def lapsed_operators(fleet: Fleet) -> tuple[str, ...]:
-    """Return whose documents need a countersignature. The documents must have been fetched."""
-    ledger = fetch_for_review(fleet).ledger if fleet.store.used_versions else fleet.ledger
-    return tuple(sorted(succession.lapsed_documents(ledger, fleet.now())))
+def is_deletion_unfinished(fleet: Fleet, name: str) -> bool:
+    """Return whether a device still reports a deployment that was deleted."""
+    stream = f"deployment/{name}"
+    if not (fleet.ledger.head(stream) or stream in fleet.rejected):
+        return False
+    if fleet.hub.replicas(name):
+        return True
+    return name in fetch_for_review(fleet, (stream,)).missed_deletions
 
 
-def sign_again(fleet: Fleet, review: Review, confirmed: Sequence[DeviceDocument]) -> None:
+def sign_again(
+    fleet: Fleet, review: Review, operator: str, confirmed: Sequence[CountersignedDocument]
+) -> None:
     """Submit the documents with this operator's signature. It is safe to repeat after a failure."""
     for document in confirmed:
         if isinstance(document, Node):  # another lapsed operator may have enrolled the device
             fleet.ledger.members[document.device] = review.ledger.members[document.device]
         fleet.ledger.record(review.verdicts[document.stream])
     next_version, now = fleet.store.next_document_version, fleet.now()
-    versioned = (each for each in confirmed if not isinstance(each, Voucher))
+    versioned = (
+        _take_over_approval(each, review.ledger, operator) if isinstance(each, Node) else each
+        for each in confirmed
+        if not isinstance(each, Voucher)
+    )
     fleet.submit(*(replace(e, version=next_version(e.stream), issued_at=now) for e in versioned))
     # Tokens go last, because they make the hub resend everything that devices had rejected.
     tokens = (review.verdicts[e.stream].envelope for e in confirmed if isinstance(e, Voucher))
@@ -82,3 +163,12 @@ def sign_again(fleet: Fleet, review: Review, confirmed: Sequence[DeviceDocument]
     if any(each.result != "accepted" for each in results):
         advice = "upgrade edge-hub if it is older than 0.3.0, and run the command again"
         raise ConfigError(f"the hub did not store a countersigned join token; {advice}")
+
+
+def _take_over_approval(node: Node, ledger: Ledger, operator: str) -> Node:
+    """Return a device's settings with the signer in the place of ``operator``, and of no other."""
+    approval = approvals.newest_approval(ledger, node.device)
+    if approval is None:
+        return node.with_approval_mark(ledger.approval_marks.get(node.device, approvals.UNVERIFIED))
+    others = frozenset(key for key in approval.keys if ledger.operators[key].name != operator)
+    return node.with_approval_mark(approvals.encode_mark(others))

@@ -42,7 +42,7 @@ from edge.documents import (
 )
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import SigningKey
-from edge.trust import Ledger, Refused, grants
+from edge.trust import Ledger, Refused, approvals, grants
 
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
@@ -207,7 +207,19 @@ class Fleet(Struct, kw_only=True):
         return Credential(name=name, seeds=seeds, context=context, trust=self.trusted_keys.version)
 
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
-        """Return an unsigned copy of a device's labels and approval, with the next version."""
+        """Return the next version of a device's settings, which leaves its approval as it is."""
+        node = self.next_device_approval(device)
+        rejected = rejections.unverified_document(node.stream, self.rejected, self.ledger)
+        unverified = rejected if isinstance(rejected, Node) else None
+        signer = self.operator_public_key
+        return approval.with_unchanged_approval(node, self.ledger, signer, unverified)
+
+    def was_never_approved(self, device: EnrolledDevice) -> bool:
+        """Return whether no operator, current or former, has approved a device for any scope."""
+        return approvals.is_never_approved(self.next_device_settings_version(device).approval_mark)
+
+    def next_device_approval(self, device: EnrolledDevice) -> Node:
+        """Return the next version of a device's settings, which approves it for this operator."""
         version = self.store.next_document_version(f"node/{device.id}")
         scope = self.local_operator.scope.name
         return approval.build_device_approval(device, version, scope, self.now())
@@ -292,8 +304,7 @@ class Fleet(Struct, kw_only=True):
     def fetch(self, *prefixes: str) -> None:
         """Fetch and verify the newest signed documents with these name prefixes, in order."""
         for prefix in prefixes:
-            results = [self._verify(data) for data in self.hub.list_signed_documents(prefix)]
-            self._add_warnings(filter(None, results))  # a later document can make one obsolete
+            self._add_warnings(self._verify_listing(prefix))
             for stream in self.store.documents_missing_from_hub(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw earlier"
                 cause = "the hub was restored from a backup, or is hiding the document"
@@ -365,6 +376,26 @@ class Fleet(Struct, kw_only=True):
         trust_store.require_verified_document(verdict, "the document that was just signed")
         self.store.save()
 
+    def _verify_listing(self, prefix: str) -> list[Rejection]:
+        """Verify the hub's documents with this name prefix, and return the rejected ones.
+
+        A prefetched listing can be older than what a parallel command has saved in the trust store
+        since. So a listing that looks outdated is requested once more.
+        """
+
+        def verify_all() -> list[Rejection]:
+            return list(filter(None, map(self._verify, self.hub.list_signed_documents(prefix))))
+
+        rejected_before = dict(self.rejected)
+        versions_before = dict(self.store.used_versions)
+        rejected = verify_all()
+        is_outdated = any(each.verdict.reason == "rolled-back" for each in rejected)
+        if not (is_outdated or self.store.documents_missing_from_hub(prefix)):
+            return rejected
+        self.rejected = rejected_before
+        self.store.used_versions = versions_before
+        return verify_all()
+
     def _verify(self, data: bytes) -> Rejection | None:
         verify = missed_handovers.verify_after_catching_up
         verdict = verify(self.store, self.hub, data, self.now())
@@ -376,6 +407,8 @@ class Fleet(Struct, kw_only=True):
         box = verdict.document
         if isinstance(box, Secret) and box.recipient == f"operator:{self.operator_public_key}":
             self.boxes[box.name] = box
+            if box.is_removed:
+                del self.boxes[box.name]
         return None
 
     def _record_rejection(self, data: bytes, verdict: Refused) -> Rejection:

@@ -16,6 +16,7 @@ from edge.api.access import CertificateRow
 from edge.documents import Deployment
 from edge.errors import WireError
 from edge.trust import Ledger, authority, grants
+from edge.trust.approvals import known_approvals
 
 
 class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,10 +57,10 @@ def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorRes
         if not authority.are_current_operators(ledger, ledger.signed[token.stream] - {key})
     )
     approvals = (
-        ledger.members[device].member.name
-        for device, approval in ledger.approvals.items()
-        if device in ledger.members and not ledger.is_revoked(device)
-        if all(key in entry.signers for entry in approval.words)
+        enrolled.member.name
+        for device, enrolled in ledger.members.items()
+        if not ledger.is_revoked(device) and (known := known_approvals(ledger, device))
+        if all(key in each.keys for each in known)
     )
     deployments = (each.name for each in ledger.deployments.values() if each.stream in streams)
     return RemovedOperatorResources(

@@ -38,12 +38,11 @@ EXPECTED_REJECTIONS = frozenset(
 """The (document kind, reason) pairs that cause no warning."""
 REMEDY_BY_KIND = {
     **dict.fromkeys(
-        ("voucher", "node", "voters", "site"), "run `edgectl operator countersign {operator}`"
+        ("voucher", "node", "voters", "site", "maintenance", "control", "tombstone"),
+        "run `edgectl operator countersign {operator}`",
     ),
     "deployment": "an operator must deploy it again with `edgectl deploy FILE`",
     "secret": "run `edgectl secret set {name} --from-file FILE`",
-    "control": "repeat the `edgectl rollout` command, or deploy a new revision",
-    "maintenance": "run `edgectl maintenance` again",
     "integration": "enable or disable it with `edgectl integrations`",
     "upgrade": "replace it with `edgectl upgrade`",
     "revocation": "the next `edgectl token revoke` or `edgectl node revoke` signs it again",
@@ -114,30 +113,38 @@ def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, n
     verdict, document = rejection.verdict, rejection.document
     if (verdict.kind, verdict.reason) in EXPECTED_REJECTIONS:
         return ""
-    if rejection.is_lapsed and _is_obsolete(document, rejected, ledger, now):
+    if rejection.is_lapsed and is_obsolete(document, rejected, ledger, now):
         return ""
     if isinstance(document, Member) and verdict.reason == "unknown-voucher":
         if document.voucher in ledger.closed:
             return ""
         token = rejected.get(f"voucher/{document.voucher}")
         rejection = token if token and token.is_lapsed else rejection
-    return f"rejected {_title(rejection.document)} from the hub: {explain_rejection(rejection)}"
+    return (
+        f"rejected {format_title(rejection.document)} from the hub: {explain_rejection(rejection)}"
+    )
 
 
 def explain_rejection(rejection: Rejection) -> str:
     """Return why a document was rejected and, if its key has lapsed, the remedy."""
     verdict = rejection.verdict
-    if not rejection.is_lapsed or verdict.kind not in REMEDY_BY_KIND:
+    if not (rejection.is_lapsed and rejection.document) or verdict.kind not in REMEDY_BY_KIND:
         return verdict.problem
     cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
     cause += ")" * (cause.count("(") - cause.count(")"))
-    name = getattr(rejection.document, "name", "")
-    if verdict.kind == "secret" and name.startswith(LOGIN_SECRET_PREFIX):
-        return f"{cause}; if it is still needed, repeat `edgectl registry login` or `mirror`"
-    return f"{cause}; {REMEDY_BY_KIND[verdict.kind].format(name=name, operator=rejection.operator)}"
+    return f"{cause}; {format_remedy(rejection.document, rejection.operator)}"
 
 
-def _title(document: Document | None) -> str:
+def format_remedy(document: Document, operator: str) -> str:
+    """Return how to replace a document that a removed or expired operator signed."""
+    name = getattr(document, "name", "")
+    if isinstance(document, Secret) and name.startswith(LOGIN_SECRET_PREFIX):
+        return "if it is still needed, repeat `edgectl registry login` or `mirror`"
+    return REMEDY_BY_KIND[documents.kind_of(type(document))].format(name=name, operator=operator)
+
+
+def format_title(document: Document | None) -> str:
+    """Return a document's name for messages."""
     match document:
         case None:
             return "a document"
@@ -151,14 +158,15 @@ def _title(document: Document | None) -> str:
             return document.stream.replace("/", " ", 1) or documents.kind_of(type(document))
 
 
-def _is_obsolete(  # noqa: PLR0911 - one for each kind
+def is_obsolete(  # noqa: PLR0911 - one for each kind
     document: Document | None, rejected: Rejections, ledger: Ledger, now: float
 ) -> bool:
+    """Return whether a document of a lapsed operator needs no warning of its own."""
     match document:
-        case Tombstone() | Voucher():  # a token is reported for the devices that joined with it
+        case Tombstone() | Voucher():  # these are reported for the devices that they affect
             return True
         case Secret():
-            return _is_obsolete_secret(document, ledger, now)
+            return document.is_removed or _is_obsolete_secret(document, ledger, now)
         case Control():
             newest = unverified_document(f"deployment/{document.name}", rejected, ledger)
             newest = newest or ledger.deployments.get(document.name)

@@ -183,6 +183,7 @@ def load_completion_names(folder: Path) -> CompletionNames:
 def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
+    stored = _read(folder)  # first, because a parallel command writes it last
     content = files.read(folder / TRUST_CHAIN_FILE, at_most=MAX_TRUST_CHAIN_BYTES)
     chain = content.split(b"\n") if content else []  # one envelope on each line
     for data in chain:
@@ -190,7 +191,6 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
         if not isinstance(verdict, Accepted):
             raise _damaged(folder / TRUST_CHAIN_FILE, "a signed document in the file is invalid")
         ledger.record(verdict)
-    stored = _read(folder)
     head, seen = ledger.head("trust"), stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
         raise _damaged(folder / TRUST_CHAIN_FILE, "it is older than a version seen earlier")

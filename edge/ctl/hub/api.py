@@ -35,6 +35,7 @@ from edge.ctl.hub.http_client import HttpReply, HubConnection
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
+from edge.names import APPROVAL_LABEL
 from edge.sealing import Signer
 
 if TYPE_CHECKING:
@@ -218,6 +219,8 @@ class HubClient:
         rows = [*page.nodes]
         for _ in range(PAGES_MAX):
             if not page.next:
+                for row in rows:
+                    row.labels.pop(APPROVAL_LABEL, None)  # a hub before 0.4.0 lists it
                 return tuple(rows), etag
             page = _decode(self._get(paths.next_nodes_page_path(page.next)), Nodes)
             rows += page.nodes

@@ -85,7 +85,7 @@ DEPLOYMENT_FIELDS = _fields(
 PROBLEM_FIELDS = _fields("kind is_limitation", summary=FREE_TEXT, advice=FREE_TEXT)
 NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
-    member node_version joined_at schema version device_marks unlimited firewall
+    member node_version approved_scopes joined_at schema version device_marks unlimited firewall
     features former_slots cdi_devices""",
     volumes=_fields("deployment volume slot from_image replaced seed created_term since_term"),
     data=_fields(

@@ -16,6 +16,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
 from edge.documents.compatible import RUNS_COPY_REASON
 from edge.events.query import happened_at
+from edge.names import APPROVAL_LABEL
 from edge.services import log_policy
 from edge.text_utils import escape_unprintable, pluralise, replace_unprintable
 from node.device import disk_space
@@ -168,8 +169,10 @@ def disk_warning(row: NodeRow) -> str:
 
 
 def format_labels(pairs: Mapping[str, str]) -> str:
-    """Format labels as ``role=sensor,floor=2``."""
-    return ",".join(f"{key}={value}" for key, value in sorted(pairs.items()))
+    """Format labels as ``role=sensor,floor=2``, without the reserved one for approvals."""
+    return ",".join(
+        f"{key}={value}" for key, value in sorted(pairs.items()) if key != APPROVAL_LABEL
+    )
 
 
 def format_age(at: float, now: float) -> str:

@@ -54,7 +54,8 @@ def describe_device(device: EnrolledDevice, joined_at: float) -> str:
 def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
     """Return a label update for each device that lacks one of its requested labels.
 
-    A device's first signed labels also approve the device, so the user must confirm them.
+    The user is asked to approve the devices that were never approved. The approval of any other
+    device stays as it is.
     """
     if not rows.labels:
         return ()
@@ -64,25 +65,35 @@ def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> t
         raise not_found(f"cannot label {join_truncated(unknown)}: there is no such device")
     wanted = rows.labels.items()
     lacking = [known[n] for n, e in wanted if not e.items() <= known[n].labels.items()]
-    unapproved = [each for each in lacking if each.node is None]
-    _require_approval(opened, unapproved, rows, is_yes=is_yes)
-    return tuple(_labelled(opened, each, rows.labels[each.name]) for each in lacking)
+    new = [each for each in lacking if opened.was_never_approved(each)]
+    approved = _approve_new_devices(opened, new, rows, is_yes=is_yes)
+    updates = (_labelled(opened, each, rows.labels[each.name]) for each in lacking)
+    return tuple(e.with_approval_mark(None) if e.device in approved else e for e in updates)
 
 
-def _require_approval(
+def _approve_new_devices(
     opened: Fleet, devices: Sequence[EnrolledDevice], rows: FleetStatus, *, is_yes: bool
-) -> None:
-    """Raise unless the user approves these new devices."""
+) -> set[str]:
+    """Return the IDs of the devices that the user approves.
+
+    Raises if a device stays unapproved for which no operator has signed any settings yet.
+    """
+    offered = []
     for device in devices:
         seen, now = opened.store.first_seen, opened.now()
-        if why := approval.bulk_approval_blocker(device, opened.ledger, seen, now):
+        why = approval.bulk_approval_blocker(device, opened.ledger, seen, now)
+        if why is None:
+            offered.append(device)
+        elif device.node is None:
             advice = f"if the device is yours, run `edgectl node approve {device.name}`"
             raise CommandExit(ExitCode.FAILURE, f"cannot use {device.name}: {why}; {advice}")
     ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
-    if devices and not ask(devices):
-        names = join_truncated(device.name for device in devices)
-        problem = f"cannot use {names}: not approved yet"
+    if offered and ask(offered):
+        return {device.id for device in offered}
+    if unknown := [device.name for device in offered if device.node is None]:
+        problem = f"cannot use {join_truncated(unknown)}: not approved yet"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; {APPROVE_DEVICES_HINT}")
+    return set()
 
 
 def _labelled(opened: Fleet, device: EnrolledDevice, labels: Mapping[str, str]) -> Node:

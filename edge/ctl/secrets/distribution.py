@@ -46,7 +46,8 @@ class SecretChanges(Struct, kw_only=True):
     @property
     def newly_approved(self) -> frozenset[str]:
         """Return the devices that these changes approve, or that the user will be asked about."""
-        return self.to_approve | {each.name for each in self.documents if isinstance(each, Node)}
+        nodes = (each for each in self.documents if isinstance(each, Node))
+        return self.to_approve | {each.name for each in nodes if each.approval_mark is None}
 
     @property
     def has_device_awaiting_approval(self) -> bool:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge.model import Held
 from hub.alerts.signing_key_rules import check_lapsed_signers, check_restricted_keys
 from tests.hub.alerts.test_device_rules import findings, hub
 from tests.support import builders
@@ -36,3 +37,15 @@ def test_reports_the_documents_of_a_removed_operator():
         f"devices of {builders.operator().name}",
         "revocation list",
     ]
+
+
+@pytest.mark.parametrize(("version", "is_missed"), [(1, True), (2, False)])
+def test_reports_a_deletion_that_a_device_would_reject(version, is_missed):
+    removal = builders.trusted(2, operators=(builders.operator("next"),))
+    state = hub(signed(builders.tombstone()), signed(removal))
+    held = Held(
+        stream="deployment/web", version=version, digest=builders.digest(builders.deployment())
+    )
+    state.add_device_report(builders.report(builders.Device("n1"), 9, held=(held,)), NOW, None)
+    subjects = [each.subject for each in findings(check_lapsed_signers, state)]
+    assert ("deletion of web" in subjects) == is_missed

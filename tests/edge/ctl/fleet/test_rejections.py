@@ -43,7 +43,7 @@ def warnings(ledger, *envelopes):
     [
         (a.deployment("till"), "till", "edgectl deploy"),
         (SECRET, "web/pw", "secret set web/pw"),
-        (a.control(target=2), "web", "edgectl rollout"),
+        (a.control(target=2), "web", "edgectl operator countersign"),
         (a.node(N1), "n1", "countersign gone"),
         (a.voters(N1, site="north"), "north", "countersign gone"),
         (a.site_settings(site="north"), "north", "countersign gone"),

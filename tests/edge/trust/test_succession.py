@@ -1,0 +1,37 @@
+"""Every kind of document that an operator signs has a remedy after the operator's removal."""
+
+from typing import get_args
+
+from edge import documents
+from edge.ctl.fleet import countersigning, rejections
+from edge.trust import operator_rules, succession
+from tests.support import builders as a
+
+N1 = a.Device("n1")
+REMOVAL = a.signed(a.trusted(2, operators=(a.operator("next"),)))
+
+
+def test_every_kind_has_a_remedy_that_matches_what_is_countersigned():
+    for shape in operator_rules.RULES:
+        remedy = rejections.REMEDY_BY_KIND[documents.kind_of(shape)]
+        assert ("countersign" in remedy) == issubclass(shape, succession.CountersignedDocument)
+
+
+def test_every_countersigned_kind_is_fetched_and_found():
+    deletion = a.tombstone("promo")
+    signed = (a.node(N1), a.voters(N1), a.site_settings(), a.maintenance(), a.deployment())
+    ledger = a.ledger_of(
+        (*a.enrolled(N1), *map(a.signed, (*signed, a.control(), deletion)), REMOVAL)
+    )
+    (lapsed,) = succession.lapsed_documents(ledger, a.NOW, [deletion]).values()
+    assert set(map(type, lapsed)) == set(get_args(succession.CountersignedDocument))
+    assert all(each.stream.startswith(countersigning.REVIEWED_PREFIXES) for each in lapsed)
+
+
+def test_only_a_deletion_that_a_device_has_missed_counts_when_its_key_expires():
+    deletions = (a.signed(a.tombstone(name)) for name in ("missed", "stored", "unlisted"))
+    ledger = a.ledger_of((*a.enrolled(N1), *deletions))
+    reported = [("n1", [("deployment/missed", 1), ("deployment/stored", 2), ("deployment/x", 1)])]
+    assert not succession.missed_deletions(ledger, reported, a.NOW)
+    expiry = a.operator().expires_at
+    assert succession.missed_deletions(ledger, reported, expiry) == {"missed": ["n1"]}
