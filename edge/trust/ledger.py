@@ -287,8 +287,6 @@ class Ledger:
         name, _, recipient = stream.removeprefix("secret/").rpartition("/")
         self.revision += 1
         self.secrets.get(name, {}).pop(recipient, None)
-        if not self.secrets.get(name):
-            self.secrets.pop(name, None)
 
     def take_over(self, other: "Ledger") -> None:
         """Replace this store's contents with another's, which was reloaded after a failed write."""
@@ -333,6 +331,8 @@ class Ledger:
                 self.deleted_at[document.name] = document.issued_at
             case Secret() if document.is_removed:
                 self.forget_secret(document.stream)
+                if not self.secrets.get(document.name):
+                    self.secrets.pop(document.name, None)
             case Secret():
                 recipients = self.secrets.setdefault(document.name, {})
                 recipients[document.recipient] = document.version

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.integration.test_handover import add_operator, set_secret
-from tests.support import labs, manual_node
+from tests.support import builders, labs, manual_node
 from tests.support.labs import wait
 
 SHOP = """
@@ -152,3 +152,38 @@ def test_drain_avoids_a_device_that_would_reject_the_revision(tmp_path_factory):
         lab.edgectl("deploy", lab.manifest("till", text), "--yes")
         assert "warning" not in lab.edgectl("node", "drain", "n1", "--wait").stderr
         wait_until_on("n2")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_device_that_was_off_drops_a_deleted_deployment_and_a_removed_secret(tmp_path_factory):
+    workload = '[workload.web]\nimage = "REGISTRY/web:1"\nevery = "*"\n'
+    shop = f'name = "shop"\n{workload}'
+    with_secret = shop + 'secrets = { pw = "/run/secrets/pw" }'
+    with labs.lab(tmp_path_factory.mktemp("missed-deletion"), "--nodes", "1") as lab:
+
+        def stored_values():
+            paths = lab.folder.glob("labs/*/**/*shop+pw*.json")
+            return [e for e in paths if builders.decode_unverified(e.read_bytes())[0].box]
+
+        lab.edgectl("node", "uncordon", "n1")
+        assert "tutti.approval" not in lab.rows("get", "nodes")[0]["labels"]
+        lab.edgectl("deploy", lab.manifest("promo", f'name = "promo"\n{workload}'))
+        set_secret(lab, "old")
+        lab.edgectl("deploy", lab.manifest("shop", with_secret), "--yes")
+        lab.edgectl("deploy", lab.manifest("shop", shop))
+        assert stored_values()
+        lab.lab("kill", "n1")
+        add_operator(lab, "anna").edgectl("delete", "promo")
+        lab.edgectl("secret", "remove", "shop/pw")
+        lab.edgectl("operator", "remove", "anna")
+        lab.lab("boot", "n1")
+        wait(lambda: "refused" in lab.edgectl("events", "-o", "json").stdout, "the rejection")
+        assert "edgectl delete promo" in lab.edgectl("doctor", code=1).stdout
+        lab.edgectl("delete", "promo")
+        wait(lambda: not lab.containers("n1", "promo"), "the deletion")
+        wait(lambda: not stored_values(), "the secret's removal")
+        set_secret(lab, "new")
+        lab.edgectl("deploy", lab.manifest("shop", with_secret))
+        read = ("exec", "shop/web@n1", "--", "/bin/busybox", "cat", "/run/secrets/pw")
+        assert lab.edgectl(*read).stdout == "new"
