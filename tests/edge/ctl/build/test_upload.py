@@ -28,8 +28,9 @@ def uploader(hub, folder, lookup=None, image=None, signed=None):
             get_image_store=lambda: ImageStore(images=rows),
             revisions=lambda _: [SimpleNamespace(version=1, deleted=False)],
         ),
-        ledger=SimpleNamespace(deployments={"web": signed}),
+        ledger=SimpleNamespace(deployments={"web": signed}, restricted_keys={}),
         sync_trust=lambda: None,
+        sync_restricted_keys=lambda: None,
         fetch=lambda _: None,
         now=lambda: 0,
     )
