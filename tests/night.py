@@ -228,7 +228,7 @@ PARTS = {
     ),
     "hub-upgrade": Part(15, "`edge-hub upgrade` under systemd", integration("hub_upgrade")),
     "reboots": Part(10, "planned reboots, and the system's journal", integration("reboot journal")),
-    "tutorials": Part(5, "tutorials and README", integration("tutorial first_fleet readme")),
+    "tutorials": Part(8, "tutorials and README", integration("tutorial first_fleet readme")),
     "interop": Part(25, "third-party programs", ("interop",)),
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak-short": Part(5, "a real application through five fixed events", integration("soak")),

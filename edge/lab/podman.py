@@ -55,10 +55,11 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     policy = folder / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
+    # Pulls need this folder (`image_copy_tmp_dir`), and Podman 4.4 and later do not create it.
+    (machine.podman_storage_dir / "tmp").mkdir(parents=True, exist_ok=True)
     if program := os.environ.get(PODMAN_ENV_VAR):
         script = OVERRIDE_SCRIPT.format(program=shlex.quote(program))
         files.write(_override_dir(machine) / "podman", script.encode(), mode=SCRIPT_FILE_MODE)
-        (machine.podman_storage_dir / "tmp").mkdir(parents=True, exist_ok=True)  # 5.8 does not
         if not (link := policy.with_name(REGISTRIES_CONF)).is_symlink():
             link.symlink_to(folder / REGISTRIES_CONF)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.test_readme import ALONE, UNSHARE
-from tests.support import manual
+from tests.support import image_builders, manual
 from tests.test_pages import BLOCK
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -23,6 +23,15 @@ edgectl exec hello/web.2 -- nslookup -type=a web.hello.internal
 edgectl exec hello/web.2 -- sh -c 'wget -T 20 -q -O /dev/null http://web/'
 """
 """The lab image's tools work, including the wget option that crashes in Debian 12's BusyBox."""
+REPLACE_PODMAN = """\
+unset EDGE_LAB_PODMAN EDGE_BUILDER
+mount --bind {program} "$(command -v podman)"
+mkdir -p store /var/lib/containers
+mount --bind store /var/lib/containers
+mount -t tmpfs none /dev/shm
+podman --version | grep -q "version 5"
+"""
+"""Replaces the system's Podman, its store and its locks in the test's mount namespace."""
 
 
 def shell_commands(page: str) -> str:
@@ -46,8 +55,11 @@ def run_isolated(script: str, folder: Path) -> str:
     return done.stdout
 
 
-def test_tutorial_commands_work_verbatim(tmp_path: Path) -> None:
+@pytest.mark.parametrize("podman", ["installed", "podman5"])
+def test_tutorial_commands_work_verbatim(tmp_path: Path, podman: str) -> None:
     script = shell_commands(PAGE)
+    if podman == "podman5":
+        script = REPLACE_PODMAN.format(program=image_builders.install_podman_5(tmp_path)) + script
     script = script.replace(FAILING_COMMAND, f'{FAILING_COMMAND} || echo "exit code $?"')
     script = script.replace("edgectl lab kill", f"{TOOLS_CHECK}edgectl lab kill")
     output = run_isolated(script, tmp_path)
