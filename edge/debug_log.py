@@ -50,6 +50,10 @@ def configure(level: str | None, *, may_block: bool = True) -> None:
         _logger.setLevel(logging.DEBUG)
 
 
+def current_level() -> str:
+    return "info" if _logger is None else "debug"
+
+
 def _is_stderr_writable(_record: object) -> bool:
     import select  # noqa: PLC0415 - only while the log is on
 

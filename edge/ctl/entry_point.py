@@ -7,6 +7,8 @@ from edge.ctl.command_server import client
 
 def main() -> None:
     """Run the command in the preloaded command server if one is running, or else here."""
+    if sys.platform == "win32":
+        sys.exit("edgectl: cannot run on Windows itself; use WSL: wsl --install -d Debian")
     client.run(sys.argv[1:])
     # Imported late: a command that the server runs needs none of this.
     from edge.ctl import startup

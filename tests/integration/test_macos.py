@@ -7,6 +7,7 @@ import subprocess
 import sys
 import urllib.request
 from contextlib import contextmanager
+from itertools import takewhile
 
 import pytest
 
@@ -100,8 +101,25 @@ def test_operates_a_fleet(mac, tmp_path):
             for command in ("status", "ps", "events", "top", "alerts", "doctor"):
                 mac.run(command)
             check_dashboard(mac)
+            check_watch(mac, manifest)
         finally:
             mac.run("key", "lock")
+        check_watch(mac, manifest, TYPE_PASSPHRASE.format(times=1))
+
+
+def test_windows_is_referred_to_wsl(mac):
+    windows = "import sys; sys.platform = 'win32'; sys.modules['fcntl'] = None\n"
+    assert "WSL" in mac.run("status", before=windows, code=1).stderr
+
+
+def check_watch(mac, manifest, before=""):
+    """`deploy --watch` must not fork, because macOS's resolver can crash in the child."""
+    before += "import os; del os.fork; os.dup2(1, 2)\n"
+    manifest.write_text(f'{manifest.read_text()}\nenv.V{len(before)} = "1"')
+    with mac.serve("deploy", str(manifest), "--watch", "--yes", before=before) as watcher:
+        output = "".join(takewhile(lambda line: "Ctrl-C" not in line, watcher.stdout))
+    assert "accepted" in output
+    assert "error" not in output.lower()
 
 
 def check_dashboard(mac):

@@ -111,6 +111,9 @@ class WatchSession:
         if self._deploy is None or (code := self._deploy.exit_code) is None:
             return None
         self._deploy = None
+        if code < 0:
+            reason = f"signal {-code} ({signal.strsignal(-code)})"
+            terminal.print_message(f"edgectl: the deploy was ended by {reason}; save to try again")
         if code in FATAL_CODES and not self._name:
             return ExitCode(code)
         if self._due_at is None:
@@ -158,4 +161,4 @@ class WatchSession:
                 self._logs, self._logs_since = None, time.monotonic()
         elif self._name and time.monotonic() > self._logs_since + steps.LOG_RETRY_DELAY:
             follow = partial(steps.follow_logs, self._options, self._name, self._logs_since)
-            self._logs = Worker(lambda _send: follow())
+            self._logs = Worker(follow)

@@ -105,7 +105,7 @@ def check_device_count(plan: DeployPlan) -> None:
         raise CommandExit(ExitCode.USAGE, f"{problem} ({join_truncated(nodes)}); {advice}")
 
 
-def follow_logs(options: WatchOptions, name: str, since: float) -> None:
+def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> None:
     """Print a deployment's logs from the monotonic time ``since``, across all interruptions."""
     has_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     formatter = LogFormatter(has_names=True, has_times=False, has_colours=has_colours)

@@ -1,7 +1,8 @@
 """Runs a function in a child process, which can be stopped at any point and leaks nothing.
 
-The child is forked, so it starts with the modules loaded and the operator's key unlocked. The
-parent must not start threads.
+On Linux the child is forked, so it starts with the modules loaded; the parent must not start
+threads. On macOS, system libraries such as the resolver can crash after a fork. There the child is
+a new interpreter, which receives its function and the operator's unlocked key through a socket.
 """
 
 import os
@@ -12,14 +13,17 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from multiprocessing import Pipe
+from multiprocessing.connection import Connection
 from typing import NoReturn
 
+from edge import debug_log
 from edge.ctl import main
 from edge.ctl.build.cancellation import CLEANUP_TIMEOUT
 
 STOP_TIMEOUT = CLEANUP_TIMEOUT + 5.0
 """Seconds for a child to end its builder and delete its temporary files."""
 PARENT_CHECK_INTERVAL = 1.0
+CAN_FORK = sys.platform == "linux"
 Send = Callable[[object], None]
 
 
@@ -28,21 +32,25 @@ class Worker:
 
     def __init__(self, function: Callable[[Send], object]) -> None:
         """Start the child."""
-        self._reader, writer = Pipe(duplex=False)
+        self._connection, writer = Pipe()
         self.exit_code: int | None = None
         sys.stdout.flush()
-        parent, self._pid = os.getpid(), os.fork()
-        if not self._pid:
-            _run_child(lambda: function(writer.send), parent)
-        writer.close()
+        parent = os.getpid()
+        with writer:
+            self._pid = os.fork() if CAN_FORK else _spawn(writer.fileno())
+            if not self._pid:
+                _run_child(lambda: function(writer.send), parent)
+        if not CAN_FORK:
+            with suppress(OSError):  # `poll` reports a child that has ended
+                self._connection.send((function, parent, debug_log.current_level()))
 
     def poll(self) -> list[object]:
         """Update `exit_code`, and return the messages that the child has sent."""
         self._reap()
         messages = []
         with suppress(EOFError, OSError):
-            while self._reader.poll():
-                messages.append(self._reader.recv())
+            while self._connection.poll():
+                messages.append(self._connection.recv())
         return messages
 
     def stop(self) -> None:
@@ -62,10 +70,24 @@ class Worker:
         return self.exit_code is not None
 
 
+def _spawn(descriptor: int) -> int:
+    os.set_inheritable(descriptor, True)  # noqa: FBT003 - positional only
+    command = [sys.executable, "-P", "-m", __name__, str(descriptor)]  # -P: not the user's folder
+    return os.posix_spawn(sys.executable, command, os.environ, setsigmask=[signal.SIGINT])
+
+
+def _run_spawned(descriptor: int) -> NoReturn:
+    connection = Connection(descriptor)
+    function, parent, log_level = connection.recv()
+    debug_log.configure(log_level)
+    _run_child(lambda: function(connection.send), parent)
+
+
 def _run_child(function: Callable[[], object], parent: int) -> NoReturn:
     code = 1
     try:
         signal.signal(signal.SIGINT, lambda *_: None)  # the parent handles Ctrl-C
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT])
         signal.signal(signal.SIGTERM, _exit_once)
         threading.Thread(target=_stop_with_parent, args=(parent,), daemon=True).start()
         code = main.run(function)
@@ -82,3 +104,7 @@ def _stop_with_parent(parent: int) -> None:
     while os.getppid() == parent:
         time.sleep(PARENT_CHECK_INTERVAL)
     os.kill(os.getpid(), signal.SIGTERM)
+
+
+if __name__ == "__main__":
+    _run_spawned(int(sys.argv[1]))

@@ -4,6 +4,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 from edge.ctl.main import COMMANDS
 from edge.install import extras
@@ -67,7 +68,8 @@ def test_missing_tutti_module_is_not_hidden():
 def test_extra_modules_cover_pyproject_toml():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     for extra, known in extras.MODULES_BY_PIP_EXTRA.items():
-        expected = {IMPORTED.get(each, each) for each in project["optional-dependencies"][extra]}
+        names = (Requirement(each).name for each in project["optional-dependencies"][extra])
+        expected = {IMPORTED.get(each, each) for each in names}
         assert expected <= set(known)
 
 
@@ -80,3 +82,15 @@ def test_each_entry_point_explains_missing_dependencies(program):
     result = subprocess.run(bare, cwd=ROOT, capture_output=True, text=True, check=False)
     assert result.returncode == 1
     assert result.stderr.startswith(f"{program}: cannot find the Python package")
+
+
+@pytest.mark.parametrize(("machine", "is_limited"), [("x86_64", True), ("arm64", False)])
+def test_an_intel_mac_gets_a_cryptography_that_has_wheels_for_it(machine, is_limited):
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    mac = {"sys_platform": "darwin", "platform_machine": machine}
+    limits = [
+        each.specifier
+        for each in map(Requirement, project["optional-dependencies"]["cli"])
+        if each.name == "cryptography" and (not each.marker or each.marker.evaluate(mac))
+    ]
+    assert any("49" not in each for each in limits) == is_limited
