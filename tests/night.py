@@ -87,7 +87,9 @@ PARTS = {
     "bundles": Part(
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),
-    "pipelines": Part(8, "deploy keys and read-only operators", integration("pipelines")),
+    "pipelines": Part(
+        8, "deploy keys and read-only operators", integration("pipelines release_defaults")
+    ),
     "succession": Part(
         8,
         "replaced operators, canaries and voters",
@@ -115,7 +117,9 @@ PARTS = {
         integration("compose_privileges swarm_stack"),
     ),
     "cdi": Part(5, "GPUs, with made-up CDI specs", integration("cdi")),
-    "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
+    "builds": Part(
+        10, "images built with Podman and Docker", integration("image_builder builds build_options")
+    ),
     "blob-store": Part(
         5,
         "the hub's images: followers, backups, releases",

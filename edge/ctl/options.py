@@ -6,13 +6,16 @@
 import functools
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Concatenate, NamedTuple, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, NamedTuple, ParamSpec, TypeVar
 
 import click
 from click import Context, Parameter
 
 from edge import debug_log
 from edge.ctl.output import terminal
+
+if TYPE_CHECKING:
+    from edge.ctl.compose.selection import ComposeOptions
 
 Params = ParamSpec("Params")
 
@@ -142,12 +145,6 @@ log_level_option = click.option(
     help=debug_log.LOG_LEVEL_OPTION_HELP,
 )
 """``--log-level``, which configures logging as soon as click parses it."""
-build_option = click.option(
-    "--build",
-    "prefers_build",
-    is_flag=True,
-    help="Build even if a Compose service has an image, or images.lock pins the build.",
-)
 as_written_option = click.option(
     "--as-written", is_flag=True, help="Use the manifest's images instead of released ones."
 )
@@ -199,6 +196,41 @@ def scope_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return run
 
 
+def build_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add ``--build`` and the other build options. The command receives them as ``compose``."""
+
+    @click.option(
+        "--build",
+        is_flag=True,
+        help="Build even if a Compose service has an image, or images.lock pins the build.",
+    )
+    @click.option("--no-cache", is_flag=True, help="Build without the builder's cache.")
+    @click.option("--pull", is_flag=True, help="Pull the base images of builds again.")
+    @click.option(
+        "--allow-outside-builds", is_flag=True, help="Let a folder's builds read files outside it."
+    )
+    @functools.wraps(command)
+    def run(
+        *args: object,
+        build: bool,
+        no_cache: bool,
+        pull: bool,
+        allow_outside_builds: bool,
+        **rest: object,
+    ) -> object:
+        from edge.ctl.compose.selection import ComposeOptions
+
+        compose = ComposeOptions(
+            prefers_build=build,
+            no_cache=no_cache,
+            pull=pull,
+            allows_outside_builds=allow_outside_builds,
+        )
+        return command(*args, compose=compose, **rest)
+
+    return run
+
+
 def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the Compose options (``-f``, ``--profile``, ``--on`` and others) to a click command.
 
@@ -234,11 +266,11 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         metavar="NODE",
         help="Run all workloads on this device.",
     )
-    @build_option
+    @build_options
     @functools.wraps(command)
     def run(  # noqa: PLR0913 - one parameter for each option
         *args: object,
-        prefers_build: bool,
+        compose: "ComposeOptions",
         compose_files: Iterable[str],
         env_files: Iterable[str],
         profiles: Iterable[str],
@@ -247,14 +279,14 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         as_written: bool = False,
         **rest: object,
     ) -> object:
-        from edge.ctl.compose.selection import ComposeOptions
+        from msgspec.structs import replace
 
-        compose = ComposeOptions(
+        compose = replace(
+            compose,
             profiles=frozenset(profiles),
             without=frozenset(without),
             node=node,
             is_as_written=as_written,
-            prefers_build=prefers_build,
             more_files=tuple(compose_files),
             env_files=tuple(env_files),
         )

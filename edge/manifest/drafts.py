@@ -45,6 +45,18 @@ class LocalFolder:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BuildSecret:
+    """A secret for ``RUN --mount=type=secret``, from a file or an environment variable."""
+
+    name: str
+    file: str = ""
+    """The path, relative to the manifest."""
+    env: str = ""
+    default: str | None = field(default=None, repr=False)
+    """The variable's value in a Compose project's env files."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Build:
     """How to build a workload's image. None of this is signed or sent to the hub."""
 
@@ -56,6 +68,10 @@ class Build:
     """The text of the Dockerfile, instead of ``file``."""
     target: str = ""
     args: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    secrets: tuple[BuildSecret, ...] = ()
+    no_cache: bool = False
+    pull: bool = False
+    """Whether to pull base images that the builder already has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

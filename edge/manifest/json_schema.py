@@ -76,12 +76,20 @@ def _workload() -> Schema:
 
 
 def _build() -> Schema:
+    sources = {
+        "file": (TEXT, "The file with the secret, relative to the manifest."),
+        "env": (TEXT, "The environment variable with the secret."),
+    }
+    secret = {**_table(sources), "oneOf": [{"required": [key]} for key in sources]}
     keys = {
         "context": (TEXT, 'The folder to build, relative to the manifest. Default: ".".'),
         "file": (TEXT, 'The Dockerfile, relative to the context. Default: "Dockerfile".'),
         "inline": (TEXT, "The text of the Dockerfile. Use it instead of `file`."),
         "target": (TEXT, "The stage to build. Default: the last one."),
         "args": (_map(TEXT), "Build arguments."),
+        "secrets": (_map(secret), "Secrets for `RUN --mount=type=secret`, by ID."),
+        "no_cache": (BOOLEAN, "Build without the builder's cache."),
+        "pull": (BOOLEAN, "Pull the base images for each build."),
     }
     return {"anyOf": [TEXT, _table(keys)]}
 

@@ -58,7 +58,7 @@ def test_each_architecture_has_its_own_stable_image(build):
 
 def test_the_store_and_the_archive_give_the_same_image(podman, build):
     stored = build(Build(context=".", inline=f"FROM {BASE_IMAGE}\nCOPY hello /\n"))
-    exported = replace(podman, store=None).find_image(stored.index.image_id)
+    (exported,) = replace(podman, store=None).find_images(stored.index.image_id)
     assert exported.index == stored.index
     for layer in stored.index.layers:
         for image in (stored, exported):
@@ -76,7 +76,7 @@ def test_a_damaged_layer_in_the_store_is_refused(podman, build, tmp_path):
 
 
 def test_an_unknown_image_is_not_found(podman):
-    assert podman.find_image("localhost/none:1") is None
+    assert podman.find_images("localhost/none:1") == []
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_an_unknown_image_is_not_found(podman):
     [
         (Build(context="none"), "none"),
         (Build(context="."), "Dockerfile"),
-        (Build(context=".", inline=f"FROM {BASE_IMAGE}\nRUN false\n"), "exited"),
+        (Build(context=".", inline=f"FROM {BASE_IMAGE}\nRUN false\n"), "exited.*EDGE_BUILDER"),
         (
             Build(context=".", inline='FROM scratch\nCOPY --chmod=755 hello /\nRUN ["/hello"]\n'),
             "qemu-user-static",

@@ -37,7 +37,9 @@ def podman_program(box: PodmanBox, network: Path | None = None) -> Path:
     """
     box.make_image(BASE_IMAGE, "ENV PATH=/bin")
     enter, namespace, *podman = box.command()
-    variables = (f"{name}={box.environment[name]}" for name in ("CONTAINERS_CONF", "TMPDIR"))
+    variables = (
+        f"{name}={box.environment[name]}" for name in ("CONTAINERS_CONF", "TMPDIR", "PATH")
+    )
     command = ("env", *variables, enter, f"--net={network}" if network else namespace, *podman)
     program = box.folder / "box-podman"
     program.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')

@@ -77,7 +77,9 @@ def describe_pins(
 
 
 def _digest(build: Build) -> str:
-    return hashlib.sha256(msgspec.json.encode(build)).hexdigest()
+    """Return a digest of the settings that define an image. It is committed, so omits secrets."""
+    settings = {key: getattr(build, key) for key in ("context", "file", "inline", "target", "args")}
+    return hashlib.sha256(msgspec.json.encode(settings)).hexdigest()
 
 
 def apply_pinned_builds(parsed: Manifest, builds: BuildPins, *, is_required: bool) -> Manifest:

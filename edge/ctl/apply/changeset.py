@@ -103,7 +103,7 @@ def _request(
 ) -> DeployRequest:
     workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
     request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
-    return replace(request, uploader=lookup.uploader)
+    return replace(request, uploader=lookup.uploader, image_lookup=lookup)
 
 
 def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:

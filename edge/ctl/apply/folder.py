@@ -13,7 +13,8 @@ from edge import files
 from edge.ctl.apply import build_pins, fleet_file, pins
 from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
-from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.build import inputs
+from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.deploy import kubernetes, manifests
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_files import ProtectedFiles
@@ -54,13 +55,15 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
         return (*skipped, *self.pin_notes)
 
 
-def read_manifest_folder(path: Path, *, prefers_build: bool = False) -> ManifestFolder:
+def read_manifest_folder(
+    path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS
+) -> ManifestFolder:
     """Read a folder of manifests.
 
     If the folder's ``fleet.toml`` sets ``images_from``, images are pinned to the digests in
-    ``images.lock``. Builds are pinned in any folder, unless ``prefers_build`` is set.
+    ``images.lock``. Builds are pinned in any folder, unless the options ask for a new build.
     """
-    folder = read_unpinned_folder(path, prefers_build=prefers_build)
+    folder = read_unpinned_folder(path, options)
     pinned, is_promoted = folder.manifests, bool(folder.fleet.images_from)
     if not (is_promoted or _has_builds(folder)):
         return folder
@@ -72,10 +75,14 @@ def read_manifest_folder(path: Path, *, prefers_build: bool = False) -> Manifest
     digests, builds, settings = _read_lock_file(path)
     if is_promoted:
         pinned = tuple(pins.apply_pinned_digests(each, digests) for each in pinned)
-    if not prefers_build:
+    is_refresh = (options.no_cache or options.pull) and not is_promoted
+    if not (options.prefers_build or is_refresh):
         pinned = tuple(
             build_pins.apply_pinned_builds(each, builds, is_required=is_promoted) for each in pinned
         )
+    if not options.allows_outside_builds:
+        for parsed in pinned:
+            inputs.check_confined(parsed)
     advice = "run `edgectl pin` to update it" if is_promoted else "pass --build to rebuild it"
     notes = build_pins.describe_pins(pinned, settings, advice)
     return replace(folder, manifests=pinned, pin_notes=tuple(notes))
@@ -149,12 +156,14 @@ def check_file_deployable_alone(file: Path, fleet: str) -> None:
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
-def read_unpinned_folder(path: Path, *, prefers_build: bool = False) -> ManifestFolder:
+def read_unpinned_folder(
+    path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS
+) -> ManifestFolder:
     """Read a folder of manifests, ignoring the image digests in its ``images.lock``.
 
     Raises one `ManifestError` that lists all errors.
     """
-    options = ComposeOptions(is_confined=True, prefers_build=prefers_build)
+    options = replace(options.for_folder(), is_confined=True)
     entries = sorted(file for file in path.glob("[!.]*") if file.is_file())
     _check_links(path, entries)
     paths = [e for e in entries if e.suffix == ".toml" and e.name != fleet_file.FLEET_FILE_NAME]

@@ -11,12 +11,11 @@ from stat import S_ISDIR
 
 import msgspec
 
-from edge.ctl.autodeploy.ignore_rules import IgnoreRules
+from edge.ctl.build.ignore_rules import IgnoreRules
+from edge.ctl.build.inputs import DOCKERFILES, IGNORE_FILES
 from edge.folders import GIT_FOLDER
 from edge.manifest import Manifest
 
-IGNORE_FILES = (".containerignore", ".dockerignore")
-DOCKERFILES = ("Dockerfile", "Containerfile")
 Snapshot = Mapping[str, tuple[int, ...]]
 """Path → the file's change time in nanoseconds, and other metadata. A folder has only a 0."""
 

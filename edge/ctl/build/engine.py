@@ -1,11 +1,13 @@
 """Runs the operator's Podman, Docker or Buildah to build and export images."""
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
+import uuid
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -13,8 +15,16 @@ from pathlib import Path
 import msgspec
 
 from edge.blobs import stored_layers
-from edge.ctl.build import cancellation, lab_registries, local_images
+from edge.ctl.build import (
+    base_registries,
+    build_secrets,
+    cancellation,
+    inputs,
+    layer_cache,
+    local_images,
+)
 from edge.ctl.build.local_images import LocalImage, ScratchFile
+from edge.ctl.home import protected_variables
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
 from edge.manifest.drafts import Build
@@ -27,13 +37,15 @@ INFO_ARGUMENTS = {
 }
 """The builders in order of preference, each with a command that fails unless it works."""
 INFO_TIMEOUT = 60.0  # seconds; Docker Desktop may have to wake up
-DEFAULT_FILES = ("Dockerfile", "Containerfile")
 PLATFORM_LABEL = "tutti.platform"
 """Keeps Podman 4.3 from answering a build with the cached image of another architecture."""
 EMULATION_ADVICE = (
     "this machine cannot run programs for {}; install qemu-user-static, or cross-compile"
 )
+DOCKER_ADVICE = f"if the Dockerfile works with Docker, set {BUILDER_VARIABLE}=docker"
 KEPT_OUTPUT_LINES = 50
+PLATFORM_ARGUMENTS = frozenset({"TARGETARCH", "TARGETOS", "TARGETPLATFORM", "TARGETVARIANT"})
+_UNUSED_ARGUMENTS = re.compile(r"(.*build args were not consumed: )\[(.*)\]")
 
 
 class Engine(msgspec.Struct, frozen=True):
@@ -45,31 +57,47 @@ class Engine(msgspec.Struct, frozen=True):
     """The storage folder of Podman or Buildah. A remote Podman's is not on this machine."""
     registries_conf: str = ""
     """If set, the text of the ``registries.conf`` for builds. Docker ignores it."""
+    buildah_version: tuple[int, ...] = ()
+    """The major and minor version of Buildah, which Podman includes; empty if unknown."""
+    cache_records: Path | None = None
+    """The folder for the records of `layer_cache.cache_options`."""
 
     def build(self, build: Build, folder: Path, name: str, architecture: str) -> LocalImage:
         """Build an image; ``folder`` is the manifest's. The builder's output goes to stderr."""
         context = (folder / build.context).absolute()
         tag = f"{name}:{architecture.replace('/', '-')}"
+        secrets = {each.name: build_secrets.read_secret(each, folder) for each in build.secrets}
+        private = build_secrets.own_credential_paths()
+        private += (inputs.secret_path(each, folder) for each in build.secrets if each.file)
         with tempfile.TemporaryDirectory(prefix="edgectl-") as scratch:
-            file, id_file = Path(scratch, "Dockerfile"), Path(scratch, "id")
+            file = inputs.find_dockerfile(build, context) or Path(scratch, "Dockerfile")
             if build.inline:
                 file.write_text(build.inline)
-            command = [self.program, "build", f"--platform=linux/{architecture}", f"--tag={tag}"]
-            command += ["--file", str(_find_dockerfile(build, context, file))]
-            command += [f"--target={build.target}"] if build.target else []
-            command += [f"--build-arg={key}={value}" for key, value in build.args]
-            if self.kind != "docker":  # only Docker's format has HEALTHCHECK and SHELL
-                command += ["--layers", "--format=docker", f"--iidfile={id_file}"]
-                command += [f"--label={PLATFORM_LABEL}={architecture}"]
-            environment = dict(os.environ)
-            if self.registries_conf:
-                Path(scratch, "registries.conf").write_text(self.registries_conf)
-                environment[lab_registries.CONFIG_VARIABLE] = f"{scratch}/registries.conf"
-            self._run_build([*command, str(context)], environment, architecture)
-            return self._read(id_file.read_text().strip() if id_file.exists() else tag)
+            inputs.check_excluded(private, context, file, self.kind)
+            options = [f"--platform=linux/{architecture}", "--file", str(file)]
+            options += [f"--target={build.target}"] if build.target else []
+            options += [f"--build-arg={key}={value}" for key, value in build.args]
+            for secret, value in secrets.items():
+                Path(scratch, f"secret-{secret}").write_bytes(value)
+                options.append(f"--secret=id={secret},src={scratch}/secret-{secret}")
+            environment = self._environment(build, Path(scratch))
 
-    def find_image(self, name: str) -> LocalImage | None:
-        """Return the image with this name or ID, or None if the engine does not have it."""
+            def run(*more: str) -> None:
+                command = [self.program, "build", *options, *more, str(context)]
+                self._run_build(command, environment, architecture, secrets.values())
+
+            if self.kind == "docker":
+                image = self._build_with_docker(run, build, tag, environment)
+            else:
+                id_file = Path(scratch, "id")
+                options += [f"--iidfile={id_file}", f"--label={PLATFORM_LABEL}={architecture}"]
+                self._build_with_buildah(run, build, tag, file)
+                image = self._read(id_file.read_text().strip())[0]
+        build_secrets.check_image(image, secrets)
+        return image
+
+    def find_images(self, name: str) -> list[LocalImage]:
+        """Return each platform of the image with this name or ID; none if the engine lacks it."""
         if self.store is not None and stored_layers.read_index(self.store, name):
             return self._read(name)  # an ID needs no lookup, which takes Podman 0.1 s
         command = ("image", "inspect", "--format", "{{.Id}}")
@@ -77,11 +105,57 @@ class Engine(msgspec.Struct, frozen=True):
             command = ("inspect", "--type=image", "--format", "{{.FromImageID}}")
         result = _run([self.program, *command, name.removeprefix("sha256:")])
         if result.returncode:
-            return None
+            return []
         return self._read(name if self.kind == "docker" else result.stdout.decode().strip())
 
+    def _environment(self, build: Build, scratch: Path) -> dict[str, str]:
+        environment = protected_variables.without_protected(os.environ)
+        if build.secrets:  # they need BuildKit, which is the default only from Docker 23 on
+            environment.setdefault("DOCKER_BUILDKIT", "1")
+        if self.registries_conf:
+            (scratch / "registries.conf").write_text(self.registries_conf)
+            environment[base_registries.CONFIG_VARIABLE] = f"{scratch}/registries.conf"
+        return environment
+
+    def _build_with_docker(
+        self, run: Callable[..., None], build: Build, tag: str, environment: Mapping[str, str]
+    ) -> LocalImage:
+        """Build under a unique tag, so that the image of an earlier build cannot be read."""
+        unique_tag = f"{tag}-{uuid.uuid4().hex}"
+        options = [f"--tag={tag}", f"--tag={unique_tag}"]
+        options += ["--no-cache"] if build.no_cache else []
+        options += ["--pull"] if build.pull else []
+        if b"--load" in _run([self.program, "build", "--help"], environment=environment).stdout:
+            options.append("--load")  # or else buildx's other drivers keep the image to themselves
+        try:
+            run(*options)
+            return self._export(unique_tag)[0]
+        finally:
+            _run([self.program, "rmi", unique_tag], timeout=INFO_TIMEOUT)
+
+    def _build_with_buildah(
+        self, run: Callable[..., None], build: Build, tag: str, dockerfile: Path
+    ) -> None:
+        options = [f"--tag={tag}", "--layers"]
+        options.append("--format=docker")  # only Docker's format has HEALTHCHECK and SHELL
+        options += ["--pull-always"] if build.pull else []
+        version = self.buildah_version
+        no_cache = build.no_cache
+        if layer_cache.has_untracked_mount(dockerfile.read_text(errors="replace"), version):
+            reason = f"this {self.kind} misses changes to the files of `RUN --mount`"
+            advice = f"to use the cache, COPY them or set {BUILDER_VARIABLE}=docker"
+            terminal.print_message(f"note: building without the cache, as {reason}; {advice}")
+            no_cache = True
+        record = self.cache_records / tag.replace("/", "_") if self.cache_records else None
+        with layer_cache.cache_options(record, version, no_cache=no_cache) as cache_options:
+            run(*options, *cache_options)
+
     def _run_build(
-        self, command: Sequence[str], environment: Mapping[str, str], architecture: str
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str],
+        architecture: str,
+        secrets: Collection[bytes],
     ) -> None:
         output: deque[str] = deque(maxlen=KEPT_OUTPUT_LINES)
         with subprocess.Popen(
@@ -92,9 +166,11 @@ class Engine(msgspec.Struct, frozen=True):
             stderr=subprocess.STDOUT,
         ) as process:
             try:
-                for line in process.stdout or ():
-                    output.append(line.decode(errors="replace").rstrip())
-                    terminal.print_message(f"  {output[-1]}")
+                for raw in process.stdout or ():
+                    line = build_secrets.mask(raw, secrets).decode(errors="replace").rstrip()
+                    if line := _without_platform_warning(line):
+                        output.append(line)
+                        terminal.print_message(f"  {line}")
             except BaseException:
                 cancellation.cancel_build(process, self.kind)
                 raise
@@ -102,15 +178,18 @@ class Engine(msgspec.Struct, frozen=True):
             advice = "see its output above"
             if any("exec format error" in line.lower() for line in output):
                 advice = EMULATION_ADVICE.format(architecture)
+            elif self.kind != "docker":
+                advice = f"{advice}; {DOCKER_ADVICE}"
             raise ImageError(f"{self.kind} build exited with {process.returncode}: {advice}")
 
-    def _read(self, name: str) -> LocalImage:
+    def _read(self, name: str) -> list[LocalImage]:
         name = name.removeprefix("sha256:")
         if self.store is None:
             return self._export(name)
-        return local_images.from_store(self.store, f"sha256:{name}", lambda: self._export(name))
+        image_id = f"sha256:{name}"
+        return [local_images.from_store(self.store, image_id, lambda: self._export(name)[0])]
 
-    def _export(self, name: str) -> LocalImage:
+    def _export(self, name: str) -> list[LocalImage]:
         """Export an image as a ``docker-archive``; an OCI archive would change its ID."""
         arguments = {
             "podman": ("save", "--quiet", "--format=docker-archive", name),
@@ -126,27 +205,54 @@ class Engine(msgspec.Struct, frozen=True):
 
 def find_engine(environment: Mapping[str, str]) -> Engine:
     """Return the builder in `BUILDER_VARIABLE`, or else the first one that works."""
-    return _find_engine(environment.get(BUILDER_VARIABLE, ""), environment.get("PATH"))
+    return next(_working_engines(environment))
+
+
+def find_local_image(environment: Mapping[str, str], name: str) -> tuple[str, list[LocalImage]]:
+    """Return the kind of the first engine that has an image, and each platform of the image."""
+    searched = []
+    for engine in _working_engines(environment):
+        if images := engine.find_images(name):
+            return engine.kind, images
+        searched.append(engine.kind)
+    advice = f"build it, or choose another engine with {BUILDER_VARIABLE}"
+    raise ImageError(f"there is no image {name} in {' or '.join(searched)}; {advice}")
+
+
+def _working_engines(environment: Mapping[str, str]) -> Iterator[Engine]:
+    """Yield the chosen engine, or else each one that works; raise if there is none."""
+    chosen = environment.get(BUILDER_VARIABLE)
+    names = [chosen] if chosen else list(INFO_ARGUMENTS)
+    problems = []
+    for name in names:
+        result = _probe_engine(name, environment.get("PATH"))
+        if isinstance(result, Engine):
+            yield result
+        else:
+            problems.append(result)
+    if len(problems) == len(names):
+        _probe_engine.cache_clear()  # it may have started by the next save of `deploy --watch`
+        advice = f"install Podman, Docker or Buildah, or choose one with {BUILDER_VARIABLE}"
+        raise ConfigError(f"cannot find an image builder: {', '.join(problems)}; {advice}")
 
 
 @cache  # `podman info` takes half a second, which `deploy --watch` should not pay for each save
-def _find_engine(chosen: str, search_path: str | None) -> Engine:
-    problems = []
-    for name in (chosen,) if chosen else INFO_ARGUMENTS:
-        kind = next((each for each in INFO_ARGUMENTS if each in Path(name).name), "")
-        if not kind:
-            advice = "set it to podman, docker or buildah, or to the path of one"
-            raise ConfigError(f"cannot use {BUILDER_VARIABLE}={name}: {advice}")
-        program = shutil.which(name, path=search_path)
-        if program is None:
-            problems.append(f"{name} is not installed")
-            continue
-        result = _run([program, *INFO_ARGUMENTS[kind]], timeout=INFO_TIMEOUT)
-        if not result.returncode:
-            return Engine(kind, program, _storage_folder(result.stdout))
-        problems.append(f"{name} does not work ({_last_error(result)})")
-    advice = f"install Podman, Docker or Buildah, or choose one with {BUILDER_VARIABLE}"
-    raise ConfigError(f"cannot find an image builder: {', '.join(problems)}; {advice}")
+def _probe_engine(name: str, search_path: str | None) -> Engine | str:
+    """Return an engine, or the reason why it cannot be used."""
+    kind = next((each for each in INFO_ARGUMENTS if each in Path(name).name), "")
+    if not kind:
+        advice = "set it to podman, docker or buildah, or to the path of one"
+        raise ConfigError(f"cannot use {BUILDER_VARIABLE}={name}: {advice}")
+    program = shutil.which(name, path=search_path)
+    if program is None:
+        return f"{name} is not installed"
+    result = _run([program, *INFO_ARGUMENTS[kind]], timeout=INFO_TIMEOUT)
+    if result.returncode:
+        return f"{name} does not work ({_last_error(result)})"
+    info = _run([program, "--version"]).stdout if kind == "buildah" else result.stdout
+    match = re.search(rb"(?i)buildah ?version\W+(\d+)\.(\d+)", info)
+    version = tuple(map(int, match.groups())) if match else ()
+    return Engine(kind, program, _storage_folder(result.stdout), buildah_version=version)
 
 
 def _storage_folder(info: bytes) -> Path | None:
@@ -156,26 +262,26 @@ def _storage_folder(info: bytes) -> Path | None:
     return None
 
 
-def _find_dockerfile(build: Build, context: Path, inline_file: Path) -> Path:
-    if not context.is_dir():
-        raise ImageError(f"the build context {context} is not a folder; correct its path")
-    if build.inline:
-        return inline_file
-    names = (build.file,) if build.file else DEFAULT_FILES
-    for name in names:
-        if (context / name).is_file():
-            return context / name
-    raise ImageError(f"there is no {names[0]} in {context}; create it, or correct the path")
+def _without_platform_warning(line: str) -> str:
+    """Drop the arguments that Podman 4.3 sets itself from its warning about unused ones."""
+    if not (match := _UNUSED_ARGUMENTS.fullmatch(line)):
+        return line
+    unused = [each for each in match[2].split() if each not in PLATFORM_ARGUMENTS]
+    return f"{match[1]}[{' '.join(unused)}]" if unused else ""
 
 
 def _run(
-    command: Sequence[str], output: int = subprocess.PIPE, timeout: float | None = None
+    command: Sequence[str],
+    output: int = subprocess.PIPE,
+    timeout: float | None = None,
+    environment: Mapping[str, str] = os.environ,
 ) -> subprocess.CompletedProcess[bytes]:
     try:
         return subprocess.run(
             command,
             stdin=subprocess.DEVNULL,
             stdout=output,
+            env=protected_variables.without_protected(environment),
             stderr=subprocess.PIPE,
             timeout=timeout,
             check=False,

@@ -8,7 +8,7 @@ import tarfile
 import tempfile
 import weakref
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, BinaryIO, cast
@@ -31,6 +31,25 @@ class _ArchiveEntry(msgspec.Struct, frozen=True, rename="pascal"):
 
     config: str
     layers: tuple[str, ...] | None = None
+
+
+class _Descriptor(msgspec.Struct, frozen=True):
+    """A reference to a blob of an OCI archive."""
+
+    digest: str
+    platform: Mapping[str, object] = {}
+
+    @property
+    def path(self) -> str:
+        return f"blobs/{self.digest.replace(':', '/')}"
+
+
+class _OciListing(msgspec.Struct, frozen=True):
+    """An OCI index, which has ``manifests``, or the manifest of one image."""
+
+    manifests: tuple[_Descriptor, ...] | None = None
+    config: _Descriptor | None = None
+    layers: tuple[_Descriptor, ...] | None = None
 
 
 class LocalImage:
@@ -93,17 +112,48 @@ def from_store(store: Path, image_id: str, fallback: Callable[[], LocalImage]) -
     return LocalImage(index, readers, fallback)
 
 
-def from_archive(archive: ScratchFile) -> LocalImage:
-    """Read the output of ``docker save``, in the layout of Docker 25 or the earlier one."""
+def from_archive(archive: ScratchFile) -> list[LocalImage]:
+    """Read each platform from ``docker save``, in the layout of Docker 25 or the earlier one."""
     archive.file.seek(0)
     try:
         with tarfile.open(fileobj=archive.file, mode="r:") as tar:
-            listing = _extract(tar, "manifest.json").read()
-            entry = msgspec.json.decode(listing, type=list[_ArchiveEntry])[0]
-            config = _extract(tar, entry.config).read(image_index.CONFIG_MAX_BYTES)
-            layers = [_archived_layer(archive, _extract(tar, e)) for e in entry.layers or ()]
-    except (tarfile.TarError, LookupError, msgspec.MsgspecError) as error:
+            return [_archived_image(archive, tar, entry) for entry in _list_images(tar)]
+    except (tarfile.TarError, LookupError, RecursionError, msgspec.MsgspecError) as error:
         raise ImageError(f"cannot read the archive of the image: {error}") from error
+
+
+def _list_images(tar: tarfile.TarFile) -> list[_ArchiveEntry]:
+    """Return the images of an archive. ``manifest.json`` names at most the host's platform."""
+    names = set(tar.getnames())
+    listed: list[_ArchiveEntry] = []
+    if "manifest.json" in names:
+        listing = _extract(tar, "manifest.json").read()
+        listed = (msgspec.json.decode(listing, type=list[_ArchiveEntry] | None) or [])[:1]
+    entries: dict[str, _ArchiveEntry] = {}
+    for entry in (*listed, *_list_oci_images(tar, "index.json", names)):
+        if names.issuperset((entry.config, *(entry.layers or ()))):
+            entries.setdefault(entry.config, entry)
+    if not entries or any(each.config not in entries for each in listed):
+        advice = "upgrade Docker, whose containerd image store can omit shared layers"
+        raise ImageError(f"cannot read the archive of the image: layers are missing; {advice}")
+    return list(entries.values())
+
+
+def _list_oci_images(tar: tarfile.TarFile, name: str, names: set[str]) -> Iterator[_ArchiveEntry]:
+    if name not in names:  # the earlier layout, or a platform that was not pulled
+        return
+    listing = msgspec.json.decode(_extract(tar, name).read(), type=_OciListing)
+    if listing.config:
+        yield _ArchiveEntry(listing.config.path, tuple(e.path for e in listing.layers or ()))
+    for index, child in enumerate(listing.manifests or ()):
+        # Attestations have the OS "unknown", or no platform if they are beside the image's index.
+        if child.platform.get("os") == "linux" or (index == 0 and not child.platform):
+            yield from _list_oci_images(tar, child.path, names)
+
+
+def _archived_image(archive: ScratchFile, tar: tarfile.TarFile, entry: _ArchiveEntry) -> LocalImage:
+    config = _extract(tar, entry.config).read(image_index.CONFIG_MAX_BYTES)
+    layers = [_archived_layer(archive, _extract(tar, each)) for each in entry.layers or ()]
     return from_layers(config, layers)
 
 

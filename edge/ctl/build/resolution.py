@@ -3,7 +3,7 @@
 import os
 import platform
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
 
@@ -11,11 +11,12 @@ from msgspec.structs import replace
 
 from edge import manifest
 from edge.api.nodes import NodeRow
-from edge.ctl.build import engine, hub_images, lab_registries, origins
+from edge.ctl.build import base_registries, engine, hub_images, origins
 from edge.ctl.build.engine import Engine
 from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
 from edge.manifest import Draft, Manifest
@@ -25,6 +26,7 @@ from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
 from edge.text_utils import join_truncated
 
+CACHE_RECORDS_FOLDER = "build-times"
 MACHINE_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7"}
 
 
@@ -39,8 +41,17 @@ class LocalImages:
     @cached_property
     def engine(self) -> Engine:
         """The container engine, which is looked for on first use."""
-        registries = lab_registries.registries_conf(self._opened.context, os.environ)
-        return replace(engine.find_engine(os.environ), registries_conf=registries)
+        registries = base_registries.registries_conf(self._opened.context, os.environ)
+        records = contexts.home_folder() / CACHE_RECORDS_FOLDER
+        builder = engine.find_engine(os.environ)
+        return replace(builder, registries_conf=registries, cache_records=records)
+
+    def find_by_id(self, image_id: str) -> LocalImage | None:
+        """Return an image from any engine, or None if none can provide it."""
+        with suppress(ConfigError, ImageError):
+            _, images = engine.find_local_image(os.environ, image_id)
+            return next((each for each in images if each.index.image_id == image_id), None)
+        return None
 
 
 class ImageBuilder(LocalImages):
@@ -73,7 +84,7 @@ class ImageBuilder(LocalImages):
                 wanted = self._architectures(drafts) or [own]
                 variants = tuple(self._build(draft, draft.build, each) for each in wanted)
             else:
-                variants = (self._find(name, self._architectures(drafts)),)
+                variants = self._find(name, self._architectures(drafts))
         except (ConfigError, ImageError) as error:
             raise manifest.image_error(self._manifest, name, str(error)) from error
         before = self._opened.ledger.deployments.get(self._manifest.name)
@@ -144,21 +155,23 @@ class ImageBuilder(LocalImages):
             raise ImageError(f"{problem}: the result is for {variant.architecture}; {advice}")
         return variant
 
-    def _find(self, name: str, wanted: Sequence[str]) -> PlatformImage:
+    def _find(self, name: str, wanted: Sequence[str]) -> tuple[PlatformImage, ...]:
         problem = f"cannot use {name}: no registry answers on localhost, and"
         if manifest.reference(name).digest:
             raise ImageError(f"{problem} no deployment has this digest; remove the digest")
-        image = self.engine.find_image(name)
-        if image is None:
-            advice = f"build it, or choose another engine with {engine.BUILDER_VARIABLE}"
-            raise ImageError(f"{problem} {self.engine.kind} has no such image; {advice}")
-        variant = self._add(image)
-        if wanted and not any(platforms.select_platform([variant], each) for each in wanted):
-            mismatch = f"it is for {variant.architecture}, and the devices are {', '.join(wanted)}"
+        try:
+            kind, images = engine.find_local_image(os.environ, name)
+        except ImageError as error:
+            raise ImageError(f"{problem} {error}") from error
+        variants = tuple(map(self._add, images))
+        selected = [platforms.select_platform(variants, each) for each in wanted]
+        if wanted and not any(selected):
+            available = ", ".join(each.architecture for each in variants)
+            mismatch = f"it is for {available}, and the devices are {', '.join(wanted)}"
             advice = f"build it with --platform linux/{wanted[0]}, or use `build`"
             raise ImageError(f"cannot use {name}: {mismatch}; {advice}")
-        terminal.print_message(f"{name}: using the image in the local {self.engine.kind}")
-        return variant
+        terminal.print_message(f"{name}: using the image in the local {kind}")
+        return tuple(each for each in variants if each in selected or not wanted)
 
     def _add(self, image: LocalImage) -> PlatformImage:
         self.local_images[image.index.image_id] = image

@@ -13,7 +13,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.registry.resolver import ImageResolver, Logins
 from edge.ctl.rollout import old_revisions
-from edge.errors import ConfigError, EdgeError, ImageError, RequestError, TemporaryError
+from edge.errors import EdgeError, ImageError, RequestError, TemporaryError
 from edge.model import Image, PlatformImage, Workload
 from edge.model.folders import ARCHIVE_PREFIX
 from edge.text_utils import pluralise
@@ -100,7 +100,7 @@ class ImageUploader:
                     with suppress(ImageError):
                         local = self._load(*pair, hub)
                 elif row.image_id in self._signed_image_ids(name):
-                    local = self._find_in_engine(row.image_id)
+                    local = self._builder.find_by_id(row.image_id)
                 if local is not None:
                     self._upload_image(hub, local, (row.image, row.architecture), ())
                     restored.append(row.image_id)
@@ -120,17 +120,10 @@ class ImageUploader:
         if not hub_images.has_no_registry(image):
             name = image.reference
             return registry_copy.download(self._resolver, self._logins, name, platform, hub)
-        if local := self._find_in_engine(platform.image_id):
+        if local := self._builder.find_by_id(platform.image_id):
             return local
         problem = f"cannot find {image.reference} for {platform.architecture} on the hub or here"
         raise ImageError(f"{problem}; {PUSH_ADVICE}, or build it again with --build")
-
-    def _find_in_engine(self, image_id: str) -> LocalImage | None:
-        with suppress(ConfigError, ImageError):
-            local = self._builder.engine.find_image(image_id)
-            if local is not None and local.index.image_id == image_id:
-                return local
-        return None
 
     def _upload_image(
         self, hub: BlobClient, image: LocalImage, variant: tuple[str, str], previous: Sequence[str]
@@ -167,7 +160,7 @@ class ImageUploader:
         self, hub: BlobClient, image_id: str, kept: Sequence[str]
     ) -> dict[str, BinaryIO]:
         """Return the replaced layers of the old image that both the engine and the hub have."""
-        old = self._find_in_engine(image_id)
+        old = self._builder.find_by_id(image_id)
         if old is None:
             return {}
         replaced = [each.digest for each in old.index.layers if each.digest not in kept]

@@ -10,6 +10,7 @@ from edge import files
 from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import data_warnings, evictions, local_folders, overrides, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
@@ -18,7 +19,7 @@ from edge.ctl.options import (
     DURATION_PARAM,
     GlobalOptions,
     as_written_option,
-    build_option,
+    build_options,
     global_options,
     scope_options,
 )
@@ -37,7 +38,7 @@ from edge.errors import ConfigError
 )
 @as_written_option
 @scope_options
-@build_option
+@build_options
 @EXIT_CODE_OPTION
 @global_options
 def apply(  # noqa: PLR0913 - one parameter for each option
@@ -51,7 +52,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     yes: bool,
     allow_unplaced: bool,
     as_written: bool,
-    prefers_build: bool,
+    compose: ComposeOptions,
     exit_code: bool,
 ) -> None:
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
@@ -59,9 +60,9 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     All files are validated before anything is signed. An optional fleet.toml in FOLDER sets device
     labels and each site's quorum voters. --prune deletes the deployments that were applied from
     this folder earlier and whose manifests are gone. An image is built only if images.lock does not
-    pin it yet, or with --build.
+    pin it yet, or with --build, --no-cache or --pull.
     """
-    manifest_folder = read_manifest_folder(folder, prefers_build=prefers_build)
+    manifest_folder = read_manifest_folder(folder, compose)
     for warning in manifest_folder.warnings:
         terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:

@@ -175,7 +175,7 @@ def normalise_hub_urls(hubs: tuple[str, ...]) -> tuple[str, ...]:
 
 def select_system(source: str, name: str | None, options: BuildOptions, recipes: Path) -> System:
     """Return the system to build: a recipe with ``options``, or a system of an upgrade file."""
-    if not source.endswith(".toml"):
+    if not source.lower().endswith(".toml"):
         if name:
             raise click.UsageError("--system needs an upgrade file instead of a recipe")
         return systems.recipe_system(recipe.read_image_recipe(recipes, source), options)

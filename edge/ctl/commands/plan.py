@@ -106,7 +106,7 @@ def _plan_drafts(
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
 
-        manifest_folder = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
+        manifest_folder = folder.read_manifest_folder(file, compose)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
         change = changeset.compute_changes(

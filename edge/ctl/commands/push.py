@@ -42,7 +42,7 @@ def push(
     file, compose = default_file.choose(file, compose)
     with open_fleet(opts.context) as fleet:
         if file.is_dir():
-            content = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
+            content = folder.read_manifest_folder(file, compose)
             fleet_file.check_target_fleet(content.fleet, fleet.context.fleet, file=content.path)
             for warning in content.warnings:
                 terminal.print_message(warning)

@@ -74,6 +74,8 @@ def release(  # noqa: PLR0913 - one parameter for each option
         if tag is None:
             _check_not_rolled_back(fleet, current.newest, images)
         lookup.check_volumes(current.effective, images)
+        base = current.newest if fleet.restricted_key else current.effective
+        lookup.check_image_defaults(base, images)
         revision, replicas = current.newest, []
         if images and not check:
             revision = _submit(fleet, current, lookup, images, _one_line(note))

@@ -96,7 +96,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
     Unchanged releases sign nothing, unless their upgrade failed. Exit codes are those of
     `upgrade watch`.
     """
-    if file and file.suffix == ".deb":
+    if file and file.suffix.lower() == ".deb":
         raise click.UsageError(f"{file} is a package; write --package {file}")
     text = contexts.read_text(file, MAX_MANIFEST_BYTES, ManifestError) if file else ""
     root = upgrade_file.parse(text, str(file or ""))

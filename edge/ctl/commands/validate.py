@@ -43,9 +43,7 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
     if not files:
         file, compose = default_file.choose(None, compose)
         files = (file,)
-    if compose != ComposeOptions(prefers_build=compose.prefers_build) and any(
-        file.is_dir() for file in files
-    ):
+    if compose != compose.for_folder() and any(file.is_dir() for file in files):
         raise click.UsageError(
             "-f, --env-file, --profile, --without and --on need a file, not a folder"
         )
@@ -70,11 +68,12 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
 def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     """Return a result for each manifest in a file or folder; raise if any is invalid."""
     from edge.ctl.apply import folder
+    from edge.ctl.build import inputs
     from edge.ctl.compose import diagnostics
     from edge.ctl.deploy import manifests
 
     if path.is_dir():
-        content = folder.read_manifest_folder(path, prefers_build=compose.prefers_build)
+        content = folder.read_manifest_folder(path, compose)
         loaded = content.manifests
         for name in content.other_yaml:
             terminal.print_message(f"{name}: skipped, because it is not a Compose file")
@@ -87,6 +86,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
         _check_mounts(each)
         for warning in diagnostics.unsent_folder_warnings(each.local_folders):
             terminal.print_message(warning)
+        inputs.check_dockerfiles(each)
     return [
         ValidationResult(
             file=each.file,

@@ -19,7 +19,7 @@ from edge.ctl.output import terminal, toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
-from edge.manifest import Draft, Manifest, folder_archives
+from edge.manifest import Draft, Manifest, builds, folder_archives
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
@@ -54,7 +54,7 @@ def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOpti
     result, parsed = _load_with_fallback(text, file, files, options)
     for item in result.notices:
         terminal.print_message(item)
-    return parsed
+    return builds.with_secret_defaults(parsed, result.variables)
 
 
 def _load_with_fallback(

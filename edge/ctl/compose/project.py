@@ -91,6 +91,8 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     writable_folders: frozenset[str] = frozenset()
     """The local folders that some service may write to."""
     secret_rules: SecretRules = SecretRules()
+    variables: Mapping[str, str] = {}
+    """The project's variables, from which build secrets may come."""
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -139,6 +141,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         notices=notices,
         writable_folders=project.writable_folders,
         secret_rules=project.secret_rules,
+        variables=project.variables,
     )
 
 

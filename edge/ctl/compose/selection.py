@@ -18,6 +18,12 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """A name that takes precedence over the file's ``name``."""
     prefers_build: bool = False
     """Whether to build a service that has both ``build`` and ``image``."""
+    no_cache: bool = False
+    """Whether to build without the builder's cache."""
+    pull: bool = False
+    """Whether to pull the base images of builds again."""
+    allows_outside_builds: bool = False
+    """Whether the builds of a folder of manifests may read files outside it."""
     is_as_written: bool = False
     """Whether the file's images replace those that deploy keys released."""
     is_discovered: bool = False
@@ -28,6 +34,15 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether to treat files outside that folder as unreadable, as 0.2.0 did."""
     skips_empty_profiles: bool = False
     """Whether ``profiles: []`` disables a service, as it did in 0.2.0."""
+
+    def for_folder(self) -> "ComposeOptions":
+        """Return only the build options, which also apply to a folder of manifests."""
+        return ComposeOptions(
+            prefers_build=self.prefers_build,
+            no_cache=self.no_cache,
+            pull=self.pull,
+            allows_outside_builds=self.allows_outside_builds,
+        )
 
 
 DEFAULT_COMPOSE_OPTIONS = ComposeOptions()

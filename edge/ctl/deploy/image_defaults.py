@@ -34,6 +34,34 @@ def with_image_defaults(workload: Workload, draft: Draft, config: OciStartupConf
     return workload
 
 
+def find_outdated_default(
+    workload: Workload, old: OciStartupConfig | None, new: OciStartupConfig
+) -> str:
+    """Return the instruction whose command a workload copied from its image, if a new one differs.
+
+    The result is "" if there is none. ``old`` is None if the current image cannot be read.
+    """
+    health = workload.health
+    if health and health.from_image and health.command != read_health_settings(new).get("command"):
+        return "HEALTHCHECK"
+    if old and old.cmd != new.cmd and not workload.command:
+        return "CMD" if workload.entrypoint == (old.cmd or NO_ENTRYPOINT) else ""
+    return ""
+
+
+def list_unapplied_changes(
+    workload: Workload, old: OciStartupConfig, new: OciStartupConfig
+) -> list[str]:
+    """Return the other changed instructions, which a workload may have taken settings from."""
+    changes = []
+    has_own_check = workload.health and not workload.health.from_image
+    if not has_own_check and read_health_settings(old) != read_health_settings(new):
+        changes.append("HEALTHCHECK")
+    if set(new.exposed_ports or ()) - set(old.exposed_ports or ()):
+        changes.append("EXPOSE")
+    return changes
+
+
 def read_health_settings(config: OciStartupConfig) -> dict[str, tuple[str, ...] | float]:
     """Return the settings that an image's `HEALTHCHECK` has, within the limits of a manifest."""
     check = config.healthcheck or OciHealthcheck()

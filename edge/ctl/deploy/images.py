@@ -1,6 +1,7 @@
 """Resolves a manifest's images to digests, in parallel with the hub requests."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import closing
 from queue import SimpleQueue
 from typing import TYPE_CHECKING
 
@@ -16,11 +17,11 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
-from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
+from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES, OciStartupConfig
 from edge.ctl.registry.lookup import RegistryAccessError
 from edge.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.ctl.secrets import registry_logins
-from edge.errors import ManifestError, WireError
+from edge.errors import EdgeError, ImageError, ManifestError, WireError
 from edge.manifest import Manifest
 from edge.manifest.builds import LOCAL_PREFIX
 from edge.model import Image, Workload
@@ -59,6 +60,25 @@ def volumes_by_workload(
     return by_workload
 
 
+def fetch_startup_config(opened: Fleet, image: Image, logins: Logins) -> OciStartupConfig:
+    """Return the configuration of a deployed image; raise `EdgeError`."""
+    resolver = image_resolver(opened)
+    if not image.on_hub:  # by digest, because a deploy key could have forged the image ID
+        return resolver.startup_config(manifest.reference(image.pinned), logins)
+    image_id = first_image_id(image)
+    with closing(opened.hub.new_blob_client()) as hub:
+        config = resolver.cache.get(image_id) or hub.fetch_index(image_id).config
+    return indexes.startup_config(config)
+
+
+def first_image_id(image: Image) -> str:
+    """Return the ID of the platform from which a workload takes its image's settings."""
+    for platform in image.platforms:
+        if not platforms.lacks_image_id(platform):
+            return platform.image_id
+    raise ImageError(f"{image.pinned} is for none of the devices' architectures")
+
+
 class ManifestImages:
     """Resolves the images of one manifest; the lookups start on construction."""
 
@@ -81,6 +101,7 @@ class ManifestImages:
         self._names = {name: e for name, e in names.items() if name not in self._local_names}
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
         self._lookup_task = self._resolver.resolve_images(self._names, self._wanted.get)
+        self._fleet_logins: Logins = {}
         self.declared_volumes: VolumePathsByName = {}
         """Image ID → `VOLUME` paths; set by `resolve_workloads`."""
         self.uploader: ImageUploader | None = None
@@ -100,7 +121,7 @@ class ManifestImages:
         wanted = _architectures(probed) | defaults
         self._wanted.put(wanted)
         resolved = self._lookup_task.result()
-        logins = self._logins(resolved)
+        logins = self._fleet_logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
         known = origins.manifest_images(self._opened.ledger.deployments.get(self._manifest.name))
@@ -120,6 +141,23 @@ class ManifestImages:
             workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
+
+    def with_released_defaults(self, workload: Workload) -> Workload:
+        """Return a workload with the health check and command of its released image.
+
+        The service ports stay those of the manifest's image, so a deploy key cannot open any.
+        """
+        draft = next(each for each in self._manifest.workloads if each.name == workload.name)
+        if not image_defaults.needs_image_config(draft):
+            return workload
+        try:
+            config = fetch_startup_config(self._opened, workload.image, self._fleet_logins)
+            as_written = replace(workload, entrypoint=draft.template.entrypoint)
+            return image_defaults.with_image_defaults(as_written, draft, config)
+        except (EdgeError, ValidationError) as error:
+            problem = f"cannot use the HEALTHCHECK or CMD of {workload.name}'s released image"
+            terminal.print_message(f"warning: {problem}: {error}")
+            return workload
 
     def _resolve_with_hub(
         self,
@@ -150,7 +188,7 @@ class ManifestImages:
                 result.append(workload)
                 continue
             image = workload.image
-            image_id = next(e.image_id for e in image.platforms if not platforms.lacks_image_id(e))
+            image_id = first_image_id(image)
             try:
                 config = self._resolver.startup_config_by_id(image.reference, image_id, logins)
                 result.append(image_defaults.with_image_defaults(workload, draft, config))

@@ -47,7 +47,7 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.folders import FolderContents
-from edge.manifest import Manifest, folder_archives
+from edge.manifest import Manifest, builds, folder_archives
 from edge.model import Workload
 from edge.model.folders import FolderEntry
 from edge.names import workload_of
@@ -82,7 +82,8 @@ def load_manifest(
     """
     text, file = _text(path)
     with _explain_kubernetes(text, file):
-        return _parse(text, file, options, on_read)
+        parsed = _parse(text, file, options, on_read)
+    return builds.with_build_flags(parsed, no_cache=options.no_cache, pull=options.pull)
 
 
 def _parse(text: str, file: str, options: ComposeOptions, on_read: PathCallback | None) -> Manifest:
@@ -135,9 +136,9 @@ def check_size(parsed: Manifest) -> None:
 
 def is_compose(file: str, text: str) -> bool:
     """Return whether a file is a Compose file, by its suffix or else its content."""
-    name = Path(file)
-    if name.suffix in YAML_SUFFIXES or name.suffix == ".toml":
-        return name.suffix in YAML_SUFFIXES
+    suffix = Path(file).suffix.lower()
+    if suffix in YAML_SUFFIXES or suffix == ".toml":
+        return suffix in YAML_SUFFIXES
     return SERVICES_KEY_PATTERN.search(text) is not None
 
 
@@ -266,7 +267,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
     can_approve = is_yes or is_dry or sys.stdin.isatty()
     workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
     request = build_request(parsed, workloads, lookup.declared_volumes)
-    request = replace(request, can_retry=True, uploader=lookup.uploader)
+    request = replace(request, can_retry=True, uploader=lookup.uploader, image_lookup=lookup)
     request = replace(request, is_as_written=options.is_as_written or is_temporary)
     if is_temporary and not downgrade.is_forced(os.environ):
         is_readable = not _outdated_machines(opened, request, rows)

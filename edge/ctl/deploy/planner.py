@@ -94,6 +94,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workloads whose manifest does not set `failover`."""
     origins: Mapping[str, ImageOrigin] = {}
     """Workload name → the manifest's image, for the workloads with deploy keys."""
+    image_lookup: images.ManifestImages | None = None
+    """The lookup that resolved the manifest's images, which can also read released ones."""
     is_as_written: bool = False
     """Whether the manifest's images replace released ones."""
     is_forced: bool = False

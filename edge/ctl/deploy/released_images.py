@@ -51,9 +51,12 @@ def _keep_images(request: DeployRequest, running: Deployment) -> DeployRequest:
             f"{request.name}/{name}: keeping the released image {origins.describe_image(image)}; "
             "--as-written deploys the manifest's"
         )
+    workloads = [replace(e, image=kept.get(e.name, e.image)) for e in request.workloads]
+    if lookup := request.image_lookup:
+        workloads = [lookup.with_released_defaults(e) if e.name in kept else e for e in workloads]
     return replace(
         request,
-        workloads=tuple(replace(e, image=kept.get(e.name, e.image)) for e in request.workloads),
+        workloads=tuple(workloads),
         origins={**request.origins, **{name: running.origins[name] for name in kept}},
     )
 

@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.ctl.build import engine, hub_images
 from edge.ctl.build.local_images import LocalImage
-from edge.ctl.deploy import images
+from edge.ctl.deploy import image_defaults, images
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.registry.lookup import RegistryAccessError
 from edge.documents import Deployment
-from edge.errors import ImageError, ManifestError, RequestError
+from edge.errors import EdgeError, ImageError, ManifestError, RequestError, WireError
 from edge.manifest import Reference
 from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
@@ -65,11 +65,13 @@ class ReleaseImages:
 
     def from_engine(self, reference: Reference, names: Sequence[str]) -> Image:
         """Combine images of the local Podman or Docker, one for each architecture."""
-        local_engine, variants = engine.find_engine(os.environ), dict[str, PlatformImage]()
+        uploads: list[LocalImage] = []
         for name in names:
-            if (image := local_engine.find_image(name)) is None:
-                advice = f"build it, or choose another engine with {engine.BUILDER_VARIABLE}"
-                raise ImageError(f"cannot upload {name}: {local_engine.kind} lacks it; {advice}")
+            kind, local = engine.find_local_image(os.environ, name)
+            terminal.print_message(f"{name}: using the image in the local {kind}")
+            uploads += local
+        variants: dict[str, PlatformImage] = {}
+        for image in uploads:
             variant = hub_images.describe_platform(image.index)
             if variants.setdefault(variant.architecture, variant) != variant:
                 raise ImageError(f"cannot upload two images for {variant.architecture}; omit one")
@@ -92,6 +94,31 @@ class ReleaseImages:
                 raise ImageError(
                     f"{problem}, so that data would be left; an operator must deploy it"
                 )
+
+    def check_image_defaults(self, revision: Deployment, new: Mapping[str, Image]) -> None:
+        """Raise if an image would run with the health check or command of an earlier one.
+
+        Both are part of what the operator signed, which a release must not change.
+        """
+        for workload in (each for each in revision.workloads if each.name in new):
+            image = new[workload.name]
+            image_id = images.first_image_id(image)
+            try:
+                config = self._resolver.startup_config_by_id(image.reference, image_id, {})
+            except WireError as error:
+                problem = f"cannot read the HEALTHCHECK or CMD of {workload.name}'s new image"
+                terminal.print_message(f"warning: {problem}: {error}")
+                continue
+            old = None
+            with suppress(EdgeError):  # the registry may have deleted it
+                old = images.fetch_startup_config(self._fleet, workload.image, {})
+            advice = "an operator must deploy a manifest with the new image, with --as-written"
+            if outdated := image_defaults.find_outdated_default(workload, old, config):
+                problem = f"cannot release {workload.name}: the new image has another {outdated}"
+                raise ImageError(f"{problem}, and the deployment has the old one; {advice}")
+            for changed in image_defaults.list_unapplied_changes(workload, old or config, config):
+                problem = f"{workload.name}: a release does not apply the image's new {changed}"
+                terminal.print_message(f"warning: {problem}; if it is needed, {advice}")
 
     def upload(self, running: Deployment, new: Mapping[str, Image]) -> None:
         """Upload the new images that the hub must store."""

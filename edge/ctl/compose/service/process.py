@@ -50,10 +50,32 @@ def _image(service: ComposeService) -> Iterator[Translation]:
         return
     if image is None:
         raise service.at.error("cannot run the service without an image: write `image: …`")
+    if (shared := _find_shared_build(service, image.text())) is not None:
+        translated = builds.translate_build(service, shared)
+        yield from (each for each in translated if isinstance(each, ManifestField))
+        return
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
         advice = f"{image.text()} is pulled; to build the image instead, pass --build"
         yield Notice(f"`build` is ignored: {advice}", build)
+
+
+def _find_shared_build(service: ComposeService, image: str) -> YamlCursor | None:
+    """Return the ``build`` with which another service makes this image, if that is built."""
+    if not service.project.prefers_build:
+        return None
+    for name, other in service.project.services.items():
+        if other.is_map and (build := other.get("build")) is not None:
+            named = other.get("image")
+            built = f"{service.project.name}-{name}" if named is None else named.text()
+            if _comparable_name(built) == _comparable_name(image):
+                return build
+    return None
+
+
+def _comparable_name(image: str) -> str:
+    name = _reference(image.removeprefix(f"{DOCKER_HUB_REGISTRY}/"))
+    return name.removesuffix(":latest")
 
 
 def _command(service: ComposeService) -> Iterator[Translation]:

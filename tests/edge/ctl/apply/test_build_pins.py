@@ -1,10 +1,13 @@
 """Builds in ``images.lock``."""
 
+import hashlib
+
 import pytest
 
 from edge import manifest
 from edge.ctl.apply import folder
 from edge.ctl.build import hub_images
+from edge.ctl.compose.selection import ComposeOptions
 from edge.errors import ManifestError
 from tests.support import builders as a
 
@@ -18,7 +21,12 @@ def path(tmp_path):
 
 
 def pinned(path, **options):
-    return folder.read_manifest_folder(path, **options).manifests[0].workloads[0].pinned_build
+    return (
+        folder.read_manifest_folder(path, ComposeOptions(**options))
+        .manifests[0]
+        .workloads[0]
+        .pinned_build
+    )
 
 
 def test_a_pinned_build_is_used_unless_a_build_is_requested(path):
@@ -26,6 +34,8 @@ def test_a_pinned_build_is_used_unless_a_build_is_requested(path):
     folder.write_pinned_builds(folder.read_manifest_folder(path), [a.workload(image=IMAGE)])
     assert pinned(path) == IMAGE.platforms
     assert not pinned(path, prefers_build=True)
+    assert not pinned(path, no_cache=True)
+    assert not pinned(path, pull=True)
 
 
 def test_a_folder_that_takes_its_images_from_staging_does_not_build(path):
@@ -45,7 +55,7 @@ def test_a_malformed_pin_is_refused_at_its_line(path):
 
 def test_changed_build_settings_cause_a_warning_until_the_next_build(path):
     def apply(**options):
-        content = folder.read_manifest_folder(path, **options)
+        content = folder.read_manifest_folder(path, ComposeOptions(**options))
         folder.write_pinned_builds(content, [a.workload(image=IMAGE)])
         return [each.partition(":")[0] for each in content.warnings]
 
@@ -62,3 +72,11 @@ def test_deploying_another_build_than_the_pinned_one_warns(path, capsys, is_pinn
     folder.write_lock_file(path, {}, {IMAGE.reference: variants}, {})
     folder.warn_about_bypassed_pins(path, [a.workload(image=IMAGE)])
     assert bool(capsys.readouterr().err) != is_pinned
+
+
+def test_the_settings_in_a_lock_file_of_0_3_0_count_as_unchanged(path):
+    settings = b'{"context":".","file":"","inline":"","target":"","args":[]}'
+    digests = {IMAGE.reference: hashlib.sha256(settings).hexdigest()}
+    folder.write_lock_file(path, {}, {IMAGE.reference: IMAGE.platforms}, digests)
+    (note,) = folder.read_manifest_folder(path).warnings
+    assert note.startswith("note:")

@@ -4,13 +4,17 @@ import gzip
 import io
 import json
 import tarfile
+from types import SimpleNamespace
 
 import pytest
 
+from edge import manifest
 from edge.blobs import packs
 from edge.blobs.image_index import ImageIndex, sha256_digest
 from edge.ctl.build import local_images
 from edge.ctl.build.local_images import LocalImage, ScratchFile
+from edge.ctl.home.contexts import Context
+from edge.ctl.release.image_lookup import ReleaseImages
 from edge.errors import ImageError
 
 LAYER = b"layer" * 500
@@ -37,7 +41,7 @@ def archive(blob, layers=("blobs/a", "b/layer.tar")):
     "blob", [LAYER, gzip.compress(LAYER), packs.compress(LAYER, 1)], ids=["plain", "gzip", "zstd"]
 )
 def test_layers_are_read_uncompressed(blob):
-    image = local_images.from_archive(archive(blob))
+    (image,) = local_images.from_archive(archive(blob))
     assert image.index == ImageIndex(CONFIG, (len(LAYER), len(LAYER)))
     assert image.open_layer(DIGEST).read() == LAYER
 
@@ -49,10 +53,53 @@ def test_layers_are_read_uncompressed(blob):
 )
 def test_an_archive_that_contradicts_the_configuration_is_refused(arguments):
     with pytest.raises(ImageError):
-        local_images.from_archive(archive(*arguments)).open_layer(DIGEST)
+        local_images.from_archive(archive(*arguments))[0].open_layer(DIGEST)
 
 
 def test_an_unreadable_store_falls_back_to_the_archive():
-    exported = local_images.from_archive(archive(LAYER))
+    (exported,) = local_images.from_archive(archive(LAYER))
     image = LocalImage(exported.index, {DIGEST: lambda *_: b""}, lambda: exported)
     assert image.open_layer(DIGEST).read() == LAYER
+
+
+def test_a_missing_layer_is_blamed_on_dockers_version():
+    with pytest.raises(ImageError, match="upgrade Docker"):
+        local_images.from_archive(archive(LAYER, ["blobs/a", "omitted"]))
+
+
+def write_multi_platform_archive(path):
+    """Write what Docker's containerd store exports: `manifest.json` names only the host's image."""
+    files = {}
+
+    def blob(content):
+        data = content if isinstance(content, bytes) else json.dumps(content).encode()
+        name = f"blobs/sha256/{sha256_digest(data)[7:]}"
+        files[name] = data
+        return {"digest": sha256_digest(data), "name": name}
+
+    layer = blob(gzip.compress(LAYER))
+    images = [{"digest": sha256_digest(b"not pulled"), "platform": {"os": "linux"}}]
+    for system, cpu in (("unknown", "unknown"), ("linux", "arm64"), ("linux", "amd64")):
+        platform = {"os": system, "architecture": cpu}
+        config = blob({**platform, "rootfs": {"diff_ids": [DIGEST]}})
+        images.append(blob({"config": config, "layers": [layer]}) | {"platform": platform})
+    files["index.json"] = json.dumps({"manifests": [blob({"manifests": images})]}).encode()
+    listing = [{"Config": config["name"], "Layers": [layer["name"]]}]
+    files["manifest.json"] = json.dumps(listing).encode()
+    with tarfile.open(path, "w") as tar:
+        for name, data in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(data)
+            tar.addfile(member, io.BytesIO(data))
+
+
+def test_each_platform_of_a_multi_platform_image_is_found(tmp_path, monkeypatch):
+    write_multi_platform_archive(tmp_path / "saved")
+    docker = tmp_path / "docker"
+    docker.write_text(f'#!/bin/sh\n[ "$1" != save ] || cat {tmp_path}/saved\n')
+    docker.chmod(0o755)
+    monkeypatch.setenv("EDGE_BUILDER", str(docker))
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path))
+    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor="")))
+    image = lookup.from_engine(manifest.reference("localhost/a:1"), ["localhost/a:1"])
+    assert [each.architecture for each in image.platforms] == ["amd64", "arm64"]

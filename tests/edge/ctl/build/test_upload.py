@@ -34,7 +34,7 @@ def uploader(hub, folder, lookup=None, image=None, signed=None):
         fetch=lambda _: None,
         now=lambda: 0,
     )
-    builder = SimpleNamespace(local_images={}, engine=SimpleNamespace(find_image=lambda _: image))
+    builder = SimpleNamespace(local_images={}, find_by_id=lambda _: image)
     resolver = SimpleNamespace(
         cache=SimpleNamespace(folder=folder), open_lookup=lambda _: nullcontext(lookup)
     )

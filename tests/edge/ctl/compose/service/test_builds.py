@@ -58,3 +58,25 @@ def test_an_unsupported_setting_is_refused_at_its_line(entry):
 def test_via_hub_is_set_under_the_extension():
     text = "services: {db: {image: postgres, x-edge: {via_hub: true}}}"
     assert parse(converted(text)).workloads[0].via_hub
+
+
+def test_no_cache_and_pull_are_applied():
+    table = service("build: {no_cache: true, pull: true}", prefers_build=True)
+    assert table["build"] == {"context": ".", "no_cache": True, "pull": True}
+
+
+@pytest.mark.parametrize(
+    ("image", "is_shared"),
+    [("app", True), ("docker.io/library/app:latest", True), ("app:2", False)],
+)
+def test_a_service_uses_the_image_that_another_one_builds(image, is_shared):
+    text = f"services: {{a: {{image: '{image}'}}, b: {{image: app, build: src}}}}"
+    assert build_of(text, prefers_build=True) == (Build(context="src") if is_shared else None)
+    assert build_of(text) is None
+
+
+def test_the_value_of_a_build_secret_is_neither_in_the_manifest_nor_sent_to_devices():
+    text = "services: {web: {build: {secrets: [a]}}}\nsecrets: {a: {environment: A}}"
+    result = converted(text, environment={"A": "hunter2"})
+    assert result.content["workload"]["web"]["build"]["secrets"] == {"a": {"env": "A"}}
+    assert ("hunter2" in str(result.content), result.secrets) == (False, ())

@@ -1,5 +1,6 @@
-"""Lets Podman and Buildah pull base images from a lab's registry, which has no TLS."""
+"""Lets Podman and Buildah find base images by short names, and in a lab's registry."""
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -8,16 +9,26 @@ from edge.ctl.home.contexts import Context
 from edge.ctl.output.toml import format_value
 
 CONFIG_VARIABLE = "CONTAINERS_REGISTRIES_CONF"
-CONFIG_FILES = ("~/.config/containers/registries.conf", "/etc/containers/registries.conf")
+CONFIG_FILES = (
+    "~/.config/containers/registries.conf",
+    "/etc/containers/registries.conf",
+    "/usr/share/containers/registries.conf",
+)
+SEARCH_KEY = "unqualified-search-registries"
 
 
 def registries_conf(context: Context, environment: Mapping[str, str]) -> str:
     """Return the user's ``registries.conf`` with the lab's registry and mirrors added.
 
-    The result is "" outside a lab, and if the user's file has the old format.
+    Short names mean Docker Hub, unless that file or one in ``registries.conf.d`` says otherwise.
+    The result is "" if there is nothing to add, or if the user's file has the old format.
     """
-    own = _read_own(environment) if context.insecure_registries else ""
-    if not context.insecure_registries or "\n[registries." in f"\n{own}":
+    own = _read_own(environment)
+    if re.search(r"^\s*\[registries\.", own, re.MULTILINE):
+        return ""
+    if not re.search(rf"^[^#\n]*{SEARCH_KEY}", own, re.MULTILINE):
+        own = f'{SEARCH_KEY} = ["docker.io"]\n{own}'
+    elif not context.insecure_registries:
         return ""
     entries = dict.fromkeys(context.insecure_registries, "insecure = true")
     for name, mirror in context.mirrors.items():

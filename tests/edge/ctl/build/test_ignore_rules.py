@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.autodeploy.ignore_rules import IgnoreRules
+from edge.ctl.build.ignore_rules import IgnoreRules
 
 
 @pytest.mark.parametrize(

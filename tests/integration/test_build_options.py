@@ -1,0 +1,201 @@
+"""Caches, base images and secrets of builds, with Podman 4, Podman 5 and Docker."""
+
+import json
+import os
+import shutil
+from types import SimpleNamespace
+
+import pytest
+
+from edge import manifest
+from edge.ctl.build import engine
+from edge.ctl.home.contexts import Context
+from edge.ctl.release.image_lookup import ReleaseImages
+from edge.errors import ImageError
+from edge.manifest import Build
+from tests.bench import dockerd
+from tests.integration.test_image_builder import read_file
+from tests.support import hub_only_fleet, image_builders, labs, podman_box
+from tests.support.image_builders import BASE_IMAGE
+from tests.support.podman_box import REGISTRY
+
+pytestmark = pytest.mark.long
+TOKEN = "a-token-for-the-package-registry"
+RANDOM = f"FROM {BASE_IMAGE}\nRUN cat /proc/sys/kernel/random/uuid >/result\n"
+MIRROR = f'[[registry]]\nprefix = "docker.io"\nlocation = "{REGISTRY}"\ninsecure = true\n'
+SECRETS = """\
+name: app
+services: {web: {build: {secrets: [a, {source: other, target: b}]}}}
+secrets: {a: {file: token}, other: {environment: TOKEN}}
+"""
+USE_SECRETS = f"""\
+FROM {BASE_IMAGE}
+RUN --mount=type=secret,id=a --mount=type=secret,id=b \\
+    cat /run/secrets/a /run/secrets/b && cmp /run/secrets/a /run/secrets/b
+COPY . /app
+"""
+OTHER_DRIVER = """#!/bin/bash
+# Docker with a buildx driver that keeps the result, unless it gets --load.
+case " $* " in
+" build --help "*) echo "{help}" ;;
+" build "*" --load "*) exec {docker} "${{@/#--load/--rm}}" ;;
+" build "*) ;;
+*) exec {docker} "$@" ;;
+esac
+"""
+
+
+@pytest.fixture(scope="module")
+def edgectl(tmp_path_factory):
+    with hub_only_fleet.running_fleet(tmp_path_factory.mktemp("fleet")) as run:
+        yield run
+
+
+@pytest.fixture(scope="module", params=["podman4", "podman5"])
+def box(request):
+    with podman_box.podman_box(f"opt{os.getpid()}") as box:
+        if request.param == "podman5":
+            image_builders.install_podman_5(box.folder)
+        image_builders.podman_program(box)
+        yield box
+
+
+@pytest.fixture(scope="module")
+def docker(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("docker")
+    with labs.subnet() as octet, dockerd.run_daemons(folder, octet, 1) as (layout, _):
+        yield {"DOCKER_HOST": dockerd.host(layout.nodes[0]), "DOCKER_CONFIG": str(folder)}
+
+
+@pytest.fixture
+def push(edgectl, box, tmp_path):
+    """Return a function that writes files, and then builds and uploads the project."""
+    (tmp_path / "compose.yaml").write_text("name: app\nservices: {web: {build: .}}")
+    config = tmp_path / "registries.conf"
+    config.write_text(MIRROR)
+    builder = {
+        "EDGE_BUILDER": f"{box.folder}/box-podman",
+        "CONTAINERS_REGISTRIES_CONF": str(config),
+    }
+
+    def run(files, *flags, **options):
+        for name, text in files.items():
+            (tmp_path / name).write_text(text)
+        return edgectl(tmp_path, "push", "-o", "json", *flags, **builder | options)
+
+    return run
+
+
+def image_id(result):
+    (row,) = json.loads(result.stdout)
+    return row["image_id"]
+
+
+def write_program(path, text):
+    path.write_text(text)
+    path.chmod(0o755)
+    return str(path)
+
+
+def publish_base(box, name, version):
+    folder = box.folder / f"base{version}"
+    folder.mkdir()
+    (folder / "Dockerfile").write_text(f"FROM scratch\nCOPY Dockerfile /{version}\n")
+    source = box.podman("build", "--quiet", str(folder)).strip()
+    box.podman("push", source, f"{box.start_registry()}/library/{name}")
+
+
+@pytest.mark.parametrize("mount", ["type=bind,source=page", "source=page", "from=a,source=page"])
+def test_a_change_to_a_mounted_file_is_built(box, tmp_path, mount):
+    builder = engine.find_engine({"EDGE_BUILDER": f"{box.folder}/box-podman"})
+    stages = f"FROM scratch AS a\nCOPY page /\nFROM {BASE_IMAGE}\n"
+    build = Build(context=".", inline=f"{stages}RUN \\\n --mount={mount},target=/in cp /in /out\n")
+    for text in ("one", "two", "one"):
+        (tmp_path / "page").write_text(text)
+        assert read_file(builder.build(build, tmp_path, "localhost/a/b", "amd64"), "out") == text
+
+
+def test_no_cache_builds_again_and_the_next_build_keeps_the_result(push):
+    first = image_id(push({"Dockerfile": RANDOM}))
+    fresh = image_id(push({}, "--no-cache"))
+    assert first != fresh == image_id(push({}))
+
+
+def test_a_short_name_means_docker_hub_and_pull_updates_it(push, box):
+    publish_base(box, "nginx:alpine", 1)
+    first = image_id(push({"Dockerfile": "FROM nginx:alpine\nENV A=1\n"}))
+    publish_base(box, "nginx:alpine", 2)
+    assert image_id(push({})) == first != image_id(push({}, "--pull"))
+
+
+def test_services_that_share_an_image_get_one_uncached_build(push):
+    web = "web: {image: localhost:1/app, build: {no_cache: true}}"
+    text = f"name: app\nservices:\n  {web}\n  worker: {{image: 'localhost:1/app:latest'}}"
+    first = push({"Dockerfile": RANDOM, "compose.yaml": text}, "--build")
+    assert image_id(first) != image_id(push({}, "--build"))
+
+
+def test_there_is_no_warning_about_the_platform_arguments(push):
+    assert "TARGETARCH" not in push({"Dockerfile": RANDOM}).stderr
+
+
+def test_secrets_reach_only_the_build_steps(push):
+    files = {"Dockerfile": USE_SECRETS, "compose.yaml": SECRETS}
+    files |= {"token": TOKEN, ".env": f"TOKEN={TOKEN}", ".dockerignore": "token\n.env"}
+    assert TOKEN not in push(files).stderr
+    assert ".dockerignore" in push({".dockerignore": ".env"}, code=1).stderr
+    assert "contains the build secret" in push({".dockerignore": "token"}, code=1).stderr
+
+
+def test_the_builder_gets_none_of_tuttis_keys(box, tmp_path, monkeypatch):
+    script = f'#!/bin/sh\nenv >>{tmp_path}/seen\nexec {box.folder}/box-podman "$@"\n'
+    monkeypatch.setenv("EDGE_OPERATOR_KEY", TOKEN)
+    builder = engine.find_engine({"EDGE_BUILDER": write_program(tmp_path / "podman", script)})
+    build = Build(context=".", inline="FROM scratch\nCOPY . /\n")
+    builder.build(build, tmp_path, "localhost/a/b", "amd64")
+    has_key = TOKEN in (tmp_path / "seen").read_text()
+    assert not has_key
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path / "keys"))
+    (tmp_path / "keys").mkdir()
+    with pytest.raises(ImageError, match="dockerignore"):
+        builder.build(build, tmp_path, "localhost/a/b", "amd64")
+
+
+def test_docker_never_returns_the_image_of_an_earlier_build(edgectl, docker, tmp_path):
+    (tmp_path / "tutti.toml").write_text('name = "app"\n[workload.web]\nbuild = "."')
+
+    def push(builder, text, code=0):
+        (tmp_path / "Dockerfile").write_text(f"FROM scratch\nCOPY tutti.toml /{text}\n")
+        return edgectl(tmp_path, "push", "-o", "json", code=code, EDGE_BUILDER=builder, **docker)
+
+    def other_driver(help_text):
+        script = OTHER_DRIVER.format(docker=dockerd.DOCKER, help=help_text)
+        return write_program(tmp_path / "docker", script)
+
+    first = image_id(push(dockerd.DOCKER, "one"))
+    assert image_id(push(other_driver("--load"), "two")) != first
+    push(other_driver(""), "three", code=1)
+    assert image_id(push(dockerd.DOCKER, "one")) == first
+    assert len(podman_box.run(dockerd.DOCKER, "images", "-q", "*/app/web", env=docker).split()) == 1
+
+
+def test_docker_gets_secrets(push, box, docker):
+    archive = str(box.folder / "rootfs.tar")
+    podman_box.run(dockerd.DOCKER, "import", archive, BASE_IMAGE, env=docker)
+    files = {"Dockerfile": USE_SECRETS, "compose.yaml": SECRETS}
+    files |= {"token": TOKEN, ".dockerignore": "token"}
+    output = push(files, "--no-cache", EDGE_BUILDER=dockerd.DOCKER, TOKEN=TOKEN, **docker).stderr
+    assert ("***" in output, TOKEN in output) == (True, False)
+
+
+def test_a_local_image_is_found_in_the_second_engine(box, docker, tmp_path, monkeypatch):
+    name = "localhost/only-docker:1"
+    podman_box.run(dockerd.DOCKER, "import", f"{box.folder}/rootfs.tar", name, env=docker)
+    shutil.copy(box.folder / "box-podman", tmp_path / "podman")
+    (tmp_path / "docker").symlink_to(dockerd.DOCKER)
+    variables = {"PATH": f"{tmp_path}:/usr/bin", "EDGE_BUILDER": "", "EDGE_HOME": str(tmp_path)}
+    for variable, value in (docker | variables).items():
+        monkeypatch.setenv(variable, value)
+    assert engine.find_engine(os.environ).kind == "podman"
+    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor="")))
+    assert lookup.from_engine(manifest.reference(name), [name]).platforms
