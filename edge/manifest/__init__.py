@@ -8,6 +8,7 @@ of `parse` and `resolve` can always be signed. The caller looks up image digests
 from edge.manifest.config_files import with_files
 from edge.manifest.drafts import (
     Build,
+    BuildSecret,
     Draft,
     Manifest,
     RolloutDraft,
@@ -25,6 +26,7 @@ from edge.manifest.seeds import with_seeds
 
 __all__ = [
     "Build",
+    "BuildSecret",
     "Draft",
     "Manifest",
     "Reference",

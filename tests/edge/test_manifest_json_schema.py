@@ -34,7 +34,7 @@ image = "registry.example/a:1"
 volumes = ["data:/data"]
 replicate = { copies = 2 }
 [workload.job]
-build = { context = "." }
+build = { secrets = { token = { env = "TOKEN" } } }
 run = {}
 [rollout]
 window = { opens = "@daily", lasts = "1h" }
@@ -70,7 +70,7 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
     accepted = {}
 
     def record(table, known):
-        names = {"service", "db", "job", "nofile", "/run/secrets/token"}
+        names = {"service", "db", "job", "nofile", "token", "/run/secrets/token"}
         path = tuple("*" if each in names else each for each in table.place.path)
         accepted[path] = {key for key, hint in known.items() if not hint}
 

@@ -125,7 +125,15 @@ def test_a_short_name_means_docker_hub_and_pull_updates_it(push, box):
     publish_base(box, "nginx:alpine", 1)
     first = image_id(push({"Dockerfile": "FROM nginx:alpine\nENV A=1\n"}))
     publish_base(box, "nginx:alpine", 2)
-    assert image_id(push({})) == first != image_id(push({}, "--pull"))
+    assert first != image_id(push({}, "--pull"))
+    shutil.rmtree(box.folder / "registry/docker/registry/v2/repositories/library/nginx")
+    push({})
+    push({}, "--pull", code=1)
+
+
+def test_docker_hub_does_not_replace_a_local_base_image(push, box):
+    publish_base(box, BASE_IMAGE.removeprefix("localhost/"), 3)  # it has no shell
+    push({"Dockerfile": RANDOM.replace("localhost/", "")})
 
 
 def test_services_that_share_an_image_get_one_uncached_build(push):

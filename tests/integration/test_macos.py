@@ -114,7 +114,7 @@ def test_windows_is_referred_to_wsl(mac):
 
 def check_watch(mac, manifest, before=""):
     """`deploy --watch` must not fork, because macOS's resolver can crash in the child."""
-    before += "import os; del os.fork; os.dup2(1, 2)\n"
+    before += "import os; os.fork = None; os.dup2(1, 2)\n"
     manifest.write_text(f'{manifest.read_text()}\nenv.V{len(before)} = "1"')
     with mac.serve("deploy", str(manifest), "--watch", "--yes", before=before) as watcher:
         output = "".join(takewhile(lambda line: "Ctrl-C" not in line, watcher.stdout))

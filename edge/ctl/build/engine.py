@@ -80,7 +80,7 @@ class Engine(msgspec.Struct, frozen=True):
             for secret, value in secrets.items():
                 Path(scratch, f"secret-{secret}").write_bytes(value)
                 options.append(f"--secret=id={secret},src={scratch}/secret-{secret}")
-            environment = self._environment(build, Path(scratch))
+            environment = self._environment(build, file, Path(scratch))
 
             def run(*more: str) -> None:
                 command = [self.program, "build", *options, *more, str(context)]
@@ -108,12 +108,16 @@ class Engine(msgspec.Struct, frozen=True):
             return []
         return self._read(name if self.kind == "docker" else result.stdout.decode().strip())
 
-    def _environment(self, build: Build, scratch: Path) -> dict[str, str]:
+    def _environment(self, build: Build, dockerfile: Path, scratch: Path) -> dict[str, str]:
         environment = protected_variables.without_protected(os.environ)
         if build.secrets:  # they need BuildKit, which is the default only from Docker 23 on
             environment.setdefault("DOCKER_BUILDKIT", "1")
-        if self.registries_conf:
-            (scratch / "registries.conf").write_text(self.registries_conf)
+        if config := self.registries_conf:
+            text = dockerfile.read_text(errors="replace")
+            arguments = (value for _, value in build.args)
+            if self.store and base_registries.uses_local_base(text, arguments, self.store):
+                config = config.removeprefix(base_registries.SEARCH_LINE)
+            (scratch / "registries.conf").write_text(config)
             environment[base_registries.CONFIG_VARIABLE] = f"{scratch}/registries.conf"
         return environment
 

@@ -47,7 +47,8 @@ def check_confined(parsed: Manifest) -> None:
         paths += (Path(f"{file}{each}") for file in dockerfiles for each in IGNORE_FILES)
         paths += (secret_path(each, folder) for each in build.secrets if each.file)
         # A builder may remove `..` from a path before or after it follows symbolic links.
-        for path in map(real_path, (*paths, *map(os.path.normpath, paths))):
+        paths += [Path(os.path.normpath(each)) for each in paths]
+        for path in map(real_path, paths):
             if not path.is_relative_to(folder):
                 problem = f"cannot build from {path}: it is outside {folder}"
                 raise manifest.image_error(parsed, name, f"{problem}; {OUTSIDE_ADVICE}")
@@ -79,7 +80,7 @@ def secret_path(secret: BuildSecret, folder: Path) -> Path:
     return folder / os.path.expanduser(secret.file)  # noqa: PTH111 - that raises for `~name`
 
 
-def real_path(path: Path | str) -> Path:
+def real_path(path: Path) -> Path:
     """Follow symbolic links. Unlike `Path.resolve`, this does not raise for a loop."""
     return Path(os.path.realpath(path))
 
