@@ -6,7 +6,7 @@ from pathlib import Path
 
 from edge.ctl.build import inputs
 from edge.ctl.build.local_images import COPY_BYTES, LocalImage
-from edge.ctl.home import contexts, keys, protected_variables
+from edge.ctl.home import contexts, protected_variables
 from edge.errors import ImageError
 from edge.manifest.drafts import BuildSecret
 from edge.units import KIB
@@ -20,7 +20,7 @@ SEARCHED_MIN_BYTES = 16
 
 def own_credential_paths() -> list[Path]:
     """Return the folder with edgectl's keys, and the passphrase file if there is one."""
-    passphrase = os.environ.get(keys.PASSPHRASE_VARIABLE)
+    passphrase = os.environ.get(protected_variables.PASSPHRASE_VARIABLE)
     return [contexts.home_folder(), *([Path(passphrase)] if passphrase else [])]
 
 
