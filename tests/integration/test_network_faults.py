@@ -89,7 +89,7 @@ def test_each_fallback_is_a_problem_until_its_cause_ends(caller: BreakableNode):
     for command in ("status", "doctor"):
         done = caller.lab.edgectl(command, code=None)
         assert done.returncode != 0
-        assert "nft" in done.stdout + done.stderr
+        assert "service names" in done.stdout + done.stderr
     caller.flag("nft").unlink()
     wait(lambda: caller.faults() == {"wireguard", "dns"}, "a new container", within=120, every=3)
 
