@@ -58,7 +58,8 @@ class DeviceGossipEntries(Struct):
 
         A withdrawal never evicts a newer one, so all devices end up with the same entries.
         """
-        count = len(self.entries) - (HEARTBEAT_KEY in self.entries)
+        # The heartbeat always counts, or a full feed would differ from that of release 0.3.0.
+        count = len(self.entries) + (HEARTBEAT_KEY not in self.entries)
         if (
             count < ENTRIES_PER_DEVICE_MAX
             or entry.key in self.entries

@@ -144,6 +144,7 @@ def test_full_feeds_agree_without_republishing():
         n1.receive(entry, float(now))
         n2.receive(entry, float(now))
     assert n1.sequence == sequence
+    assert len(n1.device_entries(N1.id).entries) == 256  # as in release 0.3.0
     assert n2.digest == n1.digest
     assert n2.values_of_device(N1.id) == {"shop/web.1": b"x"}
 
