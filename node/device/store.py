@@ -20,6 +20,7 @@ replicas and the state of rollout health checks. Rules:
   disk. Its counter stays, so older versions are still rejected.
 """
 
+import os
 from collections.abc import Container, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -34,7 +35,8 @@ from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.units import MIB
 from node.device import checksum
 
-MAX_STATE_FILE_BYTES = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
+MAX_STATE_FILE_BYTES = 4 * MIB
+MAX_HEADS_FILE_BYTES = 64 * MIB  # about 400,000 documents, including deleted ones
 ROLLOUT_HEALTH_STATE_FILE = "trials.json"
 PEER_HEALTH_FILE = "peer-health.json"
 OFFLINE_ROLLOUT_FILE = "offline-rollout.json"
@@ -149,11 +151,10 @@ class StateStore:
         """Delete deployment revisions and encrypted secrets that are no longer needed."""
         running = tuple(places)
         retained = revisions_to_keep(ledger, running)
-        for path in sorted(self._paths("deployment+*.json")):
-            name, version = _revision(path)
+        for path in self._revisions_except(retained):
+            name, _ = _revision(path)
             # If the newest revision is damaged, its rollback target is unknown.
-            is_unknown = f"deployment/{name}" in self.missing
-            if not is_unknown and (name, version) not in retained:
+            if f"deployment/{name}" not in self.missing:
                 files.remove(path)  # first, so that a power cut leaves no copy on its own
                 files.remove(self.revisions / path.name)
         secrets = obsolete_secrets(ledger, self.missing | self.new_secrets, running)
@@ -276,6 +277,16 @@ class StateStore:
         full = (self.documents / each.name for each in self.revisions.glob(pattern))
         return {*self.documents.glob(pattern), *full}
 
+    def _revisions_except(self, retained: Iterable[tuple[str, int]]) -> list[Path]:
+        """Return the other revisions' paths, without a slow `Path` for every deletion."""
+        names: set[str] = set()
+        for folder in (self.documents, self.revisions):
+            with suppress(OSError):
+                names.update(os.listdir(folder))  # noqa: PTH208
+        names.difference_update(f"deployment+{name}.{version}.json" for name, version in retained)
+        paths = (self.documents / each for each in sorted(names) if each.startswith("deployment+"))
+        return [each for each in paths if each.suffix == ".json"]
+
     def _full_path(self, path: Path) -> Path:
         """Return the file of the full revision if there is one for ``path``, else ``path``."""
         full = self.revisions / path.name
@@ -361,7 +372,7 @@ class StateStore:
         """Load the saved version numbers of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
-            content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES)
+            content = checksum.read_and_verify(path, at_most=MAX_HEADS_FILE_BYTES)
             if content is None:
                 return
             state = msgspec.json.decode(content, type=_Heads)

@@ -360,3 +360,16 @@ def test_a_copy_that_the_old_release_received_runs_until_the_full_revision_arriv
     received = DocumentVerifier(ledger=ledger).receive(envelope.bundle([a.signed(REVISION)]), a.NOW)
     store.save_documents(received.accepted, ledger)
     assert ledger.deployments["web"] == loaded(tmp_path)[1].deployments["web"] == REVISION
+
+
+def test_counters_of_many_deleted_secrets_survive_a_restart(tmp_path):
+    store = filled(tmp_path)
+    ledger = empty_ledger()
+    store.load(ledger)
+    deleted = [f"secret/preview-{number}/token/{N1.id}" for number in range(30_000)]
+    ledger.heads.update(dict.fromkeys(deleted, ledger.heads["trust"]))
+    store.save_documents([a.trust.judge(a.signed(a.node(N1)), ledger, a.NOW)], ledger)
+    restarted = empty_ledger()
+    store.load(restarted)
+    assert not store.damaged
+    assert restarted.heads.keys() >= set(deleted)
