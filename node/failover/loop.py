@@ -253,6 +253,7 @@ class FailoverLoop:
             self.failover.release_replica(Slot(slot))
         inputs = self._constrained_input(view, now)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
+        self.failover.voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.

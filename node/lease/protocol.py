@@ -29,7 +29,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge.names import Counter, Short, Slot
+from edge.names import Counter, Short, Slot, deployment_of
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5
 """The lease watchdog kills a container this many seconds before its lease expires.
@@ -53,6 +53,8 @@ LEASE_MIN, LEASE_MAX = 3.0, 3600.0
 MAX_MESSAGE_BYTES = 768  # bytes
 MAX_JOB_RUN_NAME_LENGTH = 256
 """Maximum characters in the job run name that a lease records; real ones are shorter."""
+DELETED_REPLICAS_MAX = 256
+"""How many replicas of deleted deployments a voter remembers, in case they are deployed again."""
 
 DenialReason = Literal[
     "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
@@ -231,6 +233,19 @@ class Voter(Struct, kw_only=True):
             return
         if held.round <= message.round and held.term <= message.term:
             del self.promises[message.slot]
+
+    def prune_deleted_replicas(self, deleted_at: Mapping[str, float], now: float) -> None:
+        """Forget the replicas of long-deleted deployments, unless they are promised or planned."""
+        if len(self.terms) <= DELETED_REPLICAS_MAX:
+            return
+        deleted = [slot for slot in self.terms if deployment_of(slot) in deleted_at]
+        deleted.sort(key=lambda slot: deleted_at[deployment_of(slot)])
+        for slot in deleted[:-DELETED_REPLICAS_MAX]:
+            is_promised = slot in self.promises and now < self.promises[slot].until
+            if not is_promised and slot not in (self.planned or ()):
+                del self.terms[slot]
+                self.notes.pop(slot, None)
+                self.promises.pop(slot, None)
 
     def _objection(
         self, message: LeaseRequest, device: str, now: float

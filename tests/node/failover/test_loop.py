@@ -389,3 +389,13 @@ def test_decision_is_discarded_if_it_cannot_be_saved(
     assert not site.failover.ownership.owners
     site.step()
     assert site.failover.ownership.owner_device_id(SLOT) == site.failover.me
+
+
+def test_terms_of_a_deleted_deployment_do_not_overflow_the_state_file(start: Start) -> None:
+    loop = start()
+    loop.agent.receive(envelope.bundle([a.signed(a.tombstone("old"))]))
+    terms = loop.failover.voter.terms
+    terms.update({f"old/web.{number}": (1, N2.id) for number in range(1, 25_000)})
+    terms[SLOT] = (7, N2.id)
+    loop.step()
+    assert start().failover.voter.terms.get(SLOT) == (7, N2.id)

@@ -428,3 +428,17 @@ def test_scheduled_run_never_starts_twice(seed: int, count: int, loss: float) ->
                 holder.record_note(due)
         pending = {e: note for e, note in pending.items() if e in site.holders}
     assert len(started) == len(set(started))
+
+
+def test_voter_forgets_only_old_deleted_replicas_that_are_not_promised_or_planned() -> None:
+    held = voter()
+    recent = [f"recent-{number}" for number in range(protocol.DELETED_REPLICAS_MAX)]
+    deleted_at = dict.fromkeys(recent, 2.0) | dict.fromkeys(("old", "promised", "planned"), 1.0)
+    for name in ("deployed", *deleted_at):
+        asked = LeaseRequest(f"{name}/job.1", 2, LEASE, 1, 1, protocol.JobRunRecord(2, 1, "run"))
+        held.receive(asked, "d-a", 99.0 if name == "promised" else 10.0)
+    held.planned = frozenset({"planned/job.1"})
+    kept = held.terms.keys() - {"old/job.1"}
+    held.prune_deleted_replicas(deleted_at, 100.0)
+    assert held.terms.keys() == held.notes.keys() == held.promises.keys() == kept
+    assert denial(held.receive(LeaseRequest("old/job.1", 1, LEASE, 1, 2), "d-b", 100.0))
