@@ -121,7 +121,10 @@ class JobScheduler(Struct, kw_only=True):
         self._unassign_jobs(jobs.keys(), existing, busy)
         if not jobs and not self._jobs:
             return desired
-        self._jobs = dict(self._job_configs(jobs.values()))
+        self._jobs = {
+            slot: state_machine.track_schedule_change(self._jobs.get(slot), job, self.wall())
+            for slot, job in self._job_configs(jobs.values())
+        }
         self._needed = frozenset(f"{e.deployment}/{name}" for e in desired for name in e.inputs)
         self.states = {}
         for slot, job in self._jobs.items():

@@ -11,6 +11,7 @@ Rules:
   A run-once job's pending run of an older revision is abandoned.
 - A successful manual run of a run-once job counts as the run of its revision.
 - A scheduled run is skipped while another runs. Missed ones are reported, not made up.
+- Times before a schedule was signed do not count, whether the job is new or its schedule changed.
 - Schedules do not run until the clock is set.
 - Messages run one after another, about one per second, as each costs a process and
   flash writes. A message that is too large fails without a start.
@@ -64,6 +65,8 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     run: Run
     issued_at: float = 0.0
     """When the job's revision was signed; runs scheduled before then are skipped."""
+    rescheduled_at: float = 0.0
+    """When the job's current schedule replaced another one on this device; 0 if not known."""
     ended: int = 0
     """The job's last run that finished on another device (see `ReplicaStatus.ended`)."""
     other_runs: OtherRuns = OtherRuns()
@@ -377,8 +380,11 @@ class _StateMachine(Struct, kw_only=True):
         self._skip_other_runs()
         handled = max(self.record.handled, float(self.record.ended))
         is_new = not handled  # times before the revision was signed do not count
-        if is_new:
-            handled = min(job.issued_at, now.wall)
+        if is_new or _is_from_other_schedule(handled, job):
+            handled = max(handled, min(job.issued_at, now.wall))
+        if not is_new and self.record.handled < job.rescheduled_at <= now.wall:
+            handled = max(handled, job.rescheduled_at)
+            self.record = replace(self.record, handled=handled)
         due = schedule.compute_schedule_status(job.run, handled, now.wall, job.node)
         if due.missed and not is_new:
             many = f"{due.missed}" if due.missed < schedule.MISSED_RUNS_MAX else "many"
@@ -474,6 +480,21 @@ class _StateMachine(Struct, kw_only=True):
     def _record_end(self, run: JobRun) -> None:
         over = replace(run, ended_at=max(0.0, self.now.wall), since=self.now.since_boot)
         self.record = self.record.with_run(over)
+
+
+def track_schedule_change(old: JobConfig | None, job: JobConfig, wall: float) -> JobConfig:
+    """Return ``job`` with its `rescheduled_at`, given the settings that it had until now."""
+    if old is None:
+        return job
+    if (old.run.at, old.run.zone) == (job.run.at, job.run.zone):
+        return replace(job, rescheduled_at=old.rescheduled_at)
+    is_rollback = job.version < old.version
+    return replace(job, rescheduled_at=wall if is_rollback else min(job.issued_at, wall))
+
+
+def _is_from_other_schedule(handled: float, job: JobConfig) -> bool:
+    """Detect a change of schedule that this device has not seen, as before a failover."""
+    return handled < job.issued_at and schedule.next_scheduled_time(job.run, handled - 1) != handled
 
 
 def is_covered_by(run: JobRun, finished: int, wall: float) -> bool:
