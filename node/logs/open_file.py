@@ -88,7 +88,7 @@ class OpenLogFile(Struct):
         content = os.pread(self.fd, at_most, self.offset)
         whole = content.rfind(b"\n") + 1
         if not whole and len(content) > RECORD_MAX_BYTES:
-            whole = len(content)
+            whole = content.rfind(b"\0") + 1 or len(content)  # a record may follow NUL bytes
         self.offset += whole
         return content[:whole]
 
@@ -103,5 +103,7 @@ class OpenLogFile(Struct):
                     return offset, record.at
                 offset, is_whole = offset + len(line) + 1, True
             if len(rest) > RECORD_MAX_BYTES:
-                offset, rest = offset + len(rest), b""
+                skipped = rest.rfind(b"\0") + 1 or len(rest)
+                offset += skipped
+                rest = rest[skipped:]
         return None

@@ -7,6 +7,7 @@ in that stream's next record, because it is over 8 KiB or not yet terminated. A 
 truncated by a power cut or a full disk is ignored.
 """
 
+import re
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
@@ -15,6 +16,8 @@ DATETIME_CHARS = 19  # characters of a timestamp up to the seconds
 UTC_OFFSET_CHARS = 6  # characters of the UTC offset
 RECORD_FIELD_COUNT = 4
 NANOS_PER_SECOND = 1_000_000_000
+POWER_CUT_PATTERN = rb".*\0(?=\d{4}-[-+:.T\d]{20,32} std(?:out|err) [FP] )"
+"""A power cut can leave NUL bytes in place of a file's end. The next record follows directly."""
 
 
 class ContainerLogRecord(NamedTuple):
@@ -30,6 +33,8 @@ class ContainerLogRecord(NamedTuple):
 
 def parse_record(line: bytes) -> ContainerLogRecord | None:
     """Parse one line of a log file; return None if it is damaged."""
+    if b"\0" in line and (damage := re.match(POWER_CUT_PATTERN, line)):
+        line = line[damage.end() :]
     parts = line.split(b" ", RECORD_FIELD_COUNT - 1)
     if len(parts) < RECORD_FIELD_COUNT or parts[2] not in {b"F", b"P"}:
         return None

@@ -65,3 +65,9 @@ def test_partial_records_count_with_their_line():
 
 def test_returns_offset_zero_if_there_are_fewer_lines():
     assert records.find_last_lines(log(b"F one"), 5) == (0, 1)
+
+
+@pytest.mark.parametrize("torn", [b"", STAMP[:9], STAMP + b" stdout F half a li"])
+def test_first_record_after_a_power_cut_is_kept(torn):
+    line = torn + bytes(3000) + STAMP + b" stdout F started\0ok"
+    assert records.parse_record(line) == ContainerLogRecord(AT, b"started\0ok")
