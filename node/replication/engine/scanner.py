@@ -4,6 +4,7 @@ import os
 import stat
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import Path
 
 import msgspec
 
@@ -70,6 +71,7 @@ class ScanPass:
         self._index, self._check, self._keeps_set_id = index, check, keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self._settler, self._unsettled_bytes = settler, 0
+        self._tmpfs = _tmpfs_devices()
         self.read_files = self.read_bytes = self.changed_bytes = 0
         self.omitted: dict[str, str] = {}
         """What is not copied, such as "device files" → the path of one example."""
@@ -89,7 +91,8 @@ class ScanPass:
     def _folder(self, descriptor: int, path: bytes) -> Iterator[Operation]:
         known = self._index.stamps(path)
         for name, status in reading.list_folder(descriptor, path):
-            if known.get(name) == _stamp(status) and not stat.S_ISDIR(status.st_mode):
+            is_unchanged = known.get(name) == _stamp(status) and status.st_dev not in self._tmpfs
+            if is_unchanged and not stat.S_ISDIR(status.st_mode):
                 del known[name]
             elif stat.S_IFMT(status.st_mode) in reading.KINDS:
                 known.pop(name, None)
@@ -180,6 +183,16 @@ def _wait_for_next_tick() -> int:
     while 0 <= now - time.clock_gettime_ns(CLOCK_REALTIME_COARSE) < SETTLE_NS:
         time.sleep(0.0005)
     return now
+
+
+def _tmpfs_devices() -> set[int]:
+    """Return the file systems in memory. There, a write through mmap may leave no new file time."""
+    devices = set()
+    for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
+        if line.partition(b" - ")[2].startswith((b"tmpfs ", b"ramfs ")):
+            major, minor = line.split()[2].split(b":")
+            devices.add(os.makedev(int(major), int(minor)))
+    return devices
 
 
 def _stamp(status: os.stat_result) -> str:

@@ -101,6 +101,14 @@ def test_repeated_writes_to_a_mapped_page_are_found(disk_pair, is_settled):
             assert (disk_pair.receiver.copy / "mapped").read_bytes()[0] == value
 
 
+def test_writes_to_a_mapped_page_are_found_on_tmpfs():
+    with (
+        tempfile.TemporaryDirectory(dir="/dev/shm") as folder,
+        pair_in(Path(folder), command=None) as pair,
+    ):
+        test_repeated_writes_to_a_mapped_page_are_found(pair, is_settled=True)
+
+
 def test_an_idle_volume_causes_no_pause_and_no_write(pair):
     (pair.volume / "folder").mkdir()
     (pair.volume / "folder" / "db").write_bytes(Random(1).randbytes(MIB))
