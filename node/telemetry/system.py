@@ -18,7 +18,10 @@ SECTOR_BYTES = 512  # bytes, whatever the disk reports (Documentation/block/stat
 FS_ROOT = Path("/")
 TEMPERATURE_PATH = "sys/class/thermal/thermal_zone0/temp"
 COOLING_DEVICES_PATH = "sys/class/thermal"
-PI_THROTTLED_PATH = "sys/devices/platform/soc/soc:firmware/get_throttled"
+PI_THROTTLED_GLOB = "sys/devices/platform/soc*/soc*:firmware/get_throttled"
+"""On a Raspberry Pi 5, both names include an address. Only Raspberry Pi's kernel has the file."""
+SENSORS_PATH = "sys/class/hwmon"
+PI_VOLTAGE_SENSOR = "rpi_volt"  # also in mainline kernels
 PI_THROTTLED_MASK = 0xF
 """Raspberry Pi flags for the current state: under-voltage, capped, throttled, hot."""
 CPU_COOLING_TYPES = ("processor", "cpufreq")  # cooling devices that throttle the CPU
@@ -128,8 +131,13 @@ def cpu_throttled_percent(root: Path) -> dict[str, float]:
 
 
 def _throttle_flags(root: Path) -> Iterator[bool]:
-    with suppress(OSError, ValueError):
-        yield bool(int((root / PI_THROTTLED_PATH).read_text(), 16) & PI_THROTTLED_MASK)
+    for file in root.glob(PI_THROTTLED_GLOB):
+        with suppress(OSError, ValueError):
+            yield bool(int(file.read_text(), 16) & PI_THROTTLED_MASK)
+    for alarm in (root / SENSORS_PATH).glob("*/in0_lcrit_alarm"):
+        with suppress(OSError, ValueError):
+            if alarm.with_name("name").read_text().strip() == PI_VOLTAGE_SENSOR:
+                yield int(alarm.read_text()) > 0
     for device in (root / COOLING_DEVICES_PATH).glob("cooling_device*"):
         with suppress(OSError, ValueError):
             kind = (device / "type").read_text().lower()

@@ -66,9 +66,10 @@ def test_partitions_are_not_counted_twice():
 
 
 @pytest.mark.parametrize(("bits", "percent"), [("50000\n", 0.0), ("50005\n", 100.0)])
-def test_reads_raspberry_pi_throttling(tmp_path, bits, percent):
+@pytest.mark.parametrize("soc", ["soc", "soc@107c000000"])
+def test_reads_raspberry_pi_throttling(tmp_path, soc, bits, percent):
     """The upper bits are past throttling; the lower bits are the current state."""
-    file = tmp_path / system.PI_THROTTLED_PATH
+    file = tmp_path / f"sys/devices/platform/{soc}/{soc}:firmware/get_throttled"
     file.parent.mkdir(parents=True)
     file.write_text(bits)
     assert system.cpu_throttled_percent(tmp_path) == {"throttled_percent": percent}
@@ -86,3 +87,11 @@ def test_reads_throttling_from_cpu_cooling_devices_but_not_fans(tmp_path, state,
 
 def test_omits_throttling_without_a_source(tmp_path):
     assert system.cpu_throttled_percent(tmp_path) == {}
+
+
+def test_reads_under_voltage_with_a_mainline_kernel(tmp_path):
+    sensor = tmp_path / "sys/class/hwmon/hwmon1"
+    sensor.mkdir(parents=True)
+    (sensor / "name").write_text("rpi_volt\n")
+    (sensor / "in0_lcrit_alarm").write_text("1\n")
+    assert system.cpu_throttled_percent(tmp_path) == {"throttled_percent": 100.0}
