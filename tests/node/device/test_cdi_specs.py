@@ -2,6 +2,7 @@ import pytest
 import yaml
 
 from node.device import cdi_specs
+from node.device.cdi_watcher import PROBLEM_LENGTH_MAX
 from tests.support import cdi
 
 
@@ -43,3 +44,10 @@ def test_lowered_version_names_the_field_that_is_too_new():
     texts = {"/a.yaml": cdi.spec_yaml("all", additionalGids=[44])}
     _, (problem,) = cdi_specs.resolve_names(texts, "4.3.1")
     assert "additionalGids" in problem
+
+
+def test_remedy_for_nvidia_configures_the_service_that_writes_the_spec():
+    text = '{"cdiVersion": "0.7.0", "kind": "nvidia.com/gpu", "devices": [{"name": "all"}]}'
+    _, (problem,) = cdi_specs.resolve_names({"/var/run/cdi/nvidia.yaml": text}, "4.3.1")
+    assert "/etc/nvidia-container-toolkit/nvidia-cdi-refresh.env" in problem
+    assert len(problem) <= PROBLEM_LENGTH_MAX
