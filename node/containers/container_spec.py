@@ -76,6 +76,8 @@ TELEMETRY_FOLDER = "/run/tutti"
 SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
 EXECUTABLE_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
 JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
+SELINUX_RELABEL = "z"
+"""Podman labels a volume only at its creation, but replication moves other files into it later."""
 # Without notmpcopyup, Podman copies the masked files into the tmpfs.
 MASKED_PATH_MOUNT_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
@@ -497,7 +499,7 @@ def _named_volumes(replica: Replica) -> list[dict[str, Any]]:
         {
             "Name": volume_name(replica.deployment, v.source),
             "Dest": v.target,
-            "Options": [_access(v)],
+            "Options": [_access(v), SELINUX_RELABEL],
         }
         for v in replica.workload.volumes
         if not v.source.startswith("/")

@@ -118,7 +118,8 @@ class ImageVolumeMounts:
             if not replica.is_blue and all(each.is_replaced for each in siblings):
                 for volume in volumes:
                     self._store.select_for_next_container(volume)
-            mounts = [{"Name": e.data, "Dest": e.path, "Options": ["rw"]} for e in volumes]
+            options = ["rw", container_spec.SELINUX_RELABEL]
+            mounts = [{"Name": e.data, "Dest": e.path, "Options": options} for e in volumes]
             try:
                 yield {**spec, "volumes": [*named, *mounts]}
             except Exception:

@@ -8,7 +8,11 @@ import msgspec
 from node.containers.runtime import PROXY_HOST
 from node.images import pull_route
 
-POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
+POLICY_FILES = (
+    Path.home() / ".config/containers/policy.json",
+    Path("/etc/containers/policy.json"),
+    Path("/usr/share/containers/policy.json"),  # since Podman 6
+)
 """Podman's image signature policy files. The first one that exists is used."""
 ACCEPT_ANYTHING_POLICY = "insecureAcceptAnything"
 
