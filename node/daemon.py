@@ -409,6 +409,7 @@ class _Daemon:
             else:
                 problem = facts.find_podman_problem(info, self.host.architecture, shutil.which)
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
+                facts.report_storage_limitation(info, self.agent.problems)
                 if not warning and (warning := facts.rootless_warning(info)):
                     self.agent.emit_event("weak", "podman", warning)
                     summary, _, advice = warning.partition("; ")
@@ -679,6 +680,7 @@ class _Daemon:
             status=self._status,
             traffic=self.network,
             runs=lambda: self.reconciler.runs,
+            reconciler=lambda: self.reconciler,
             on_volumes_changed=self._report_volumes,
             reboot=reboot,
             copies=self._copy_commands,

@@ -201,6 +201,11 @@ PARTS = {
         "container hardening, secret files and mDNS",
         integration("hardening mounts secret_files peers"),
     ),
+    "self-healing": Part(
+        6,
+        "stale PID files, swapped adapters, and Podman's Btrfs driver",
+        integration("self_healing storage_drivers"),
+    ),
     "hubs": Part(20, "leader election among several hubs", integration("hubs hubs_lab")),
     "operator": Part(
         10,

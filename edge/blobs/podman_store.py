@@ -10,6 +10,8 @@ from pathlib import Path
 
 import msgspec
 
+READABLE_DRIVERS = ("overlay", "vfs")
+
 
 class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
     """The fields that we read of an image or layer in Podman's storage."""
@@ -40,6 +42,17 @@ def stored_layers(store: Path) -> Mapping[str, StorageEntry]:
 def stored_images(store: Path) -> Mapping[str, StorageEntry]:
     """Return all stored images, by ID without ``sha256:``."""
     return _read(store, "*-images/images.json")
+
+
+def layer_folder(store: Path, layer: str) -> Path | None:
+    """Return where a layer's files belong, or None for an unknown layout, such as Btrfs."""
+    for driver in READABLE_DRIVERS:
+        if (store / f"{driver}-layers/{layer}.tar-split.gz").exists():
+            if driver == "vfs":
+                return store / driver / "dir" / layer
+            has_composefs = (store / driver / layer / "composefs-data").exists()
+            return None if has_composefs else store / driver / layer / "diff"
+    return None
 
 
 def layer_digests(store: Path) -> frozenset[str]:

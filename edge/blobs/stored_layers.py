@@ -74,6 +74,11 @@ class StoredLayer:
         self._blocks: list[bytes] = []
         self._block = lru_cache(CACHED_BLOCKS)(self._decode_block)
 
+    @property
+    def is_readable(self) -> bool:
+        """Return whether the layer is stored in a known layout. It may still be damaged."""
+        return podman_store.layer_folder(self._store, self._entry.id) is not None
+
     def read(self, offset: int, length: int) -> bytes:
         """Return a range of the tar; fewer bytes at its end, or if a file was truncated."""
         try:
@@ -102,15 +107,16 @@ class StoredLayer:
         path = next(self._store.glob(f"*-layers/{self._entry.id}.tar-split.gz"), None)
         if path is None:
             raise FileNotFoundError("it has no tar-split file")
-        driver = self._store / path.parent.name.removesuffix("-layers")
-        overlay = driver / self._entry.id / "diff"
+        folder = podman_store.layer_folder(self._store, self._entry.id)
+        if folder is None:
+            raise ValueError("only Podman can read this storage driver's files")
         offsets, blocks, offset = array("Q"), [], 0
         with gzip.open(path) as file:
             while lines := list(islice(file, BLOCK_ENTRIES)):
                 offsets.append(offset)
                 offset += sum(_ENTRY_DECODER.decode(each).length for each in lines)
                 blocks.append(zlib.compress(b"".join(lines), 1))
-        self._folder = overlay if overlay.is_dir() else driver / "dir" / self._entry.id
+        self._folder = folder
         self._offsets, self._blocks = offsets, blocks
 
     def _decode_block(self, number: int) -> list[_Entry]:

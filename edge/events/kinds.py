@@ -113,6 +113,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "recovery": EventKind(
         "device", "The device sent the hub signed configuration that the hub's database had lost."
     ),
+    "recreated": EventKind(
+        "device", "A container was recreated, and lost the files that it wrote outside its volumes."
+    ),
     "refused": EventKind(
         "both", "The hub or a device rejected configuration or a message that it received."
     ),

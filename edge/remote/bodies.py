@@ -50,7 +50,10 @@ class ExecRequest(ReplicaRequest, frozen=True):
 
 
 class RestartRequest(ReplicaRequest, frozen=True):
-    """Stop a container gracefully and start it again."""
+    """Stop a container gracefully and start it again. The response is warnings, one per chunk."""
+
+    recreate: bool = False
+    """Whether a new container replaces it. Needs a device of release 0.4."""
 
 
 class RunJobRequest(ReplicaRequest, frozen=True):

@@ -124,6 +124,8 @@ class Remove(Struct, frozen=True, kw_only=True):
     slot: Slot
     container: str
     reason: str
+    recreated_as: str = ""
+    """The name of the new container, if this is a repair and not an update."""
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""

@@ -5,21 +5,21 @@ import io
 import os
 import tarfile
 from collections.abc import Iterator
-from pathlib import Path
-from typing import TYPE_CHECKING
+from contextlib import contextmanager
+from typing import IO, TYPE_CHECKING
 
 from edge.blobs import stored_layers
-from edge.blobs.stored_layers import StoredLayer
 from edge.errors import RuntimeFailure, StoreError
 from edge.model.folders import FolderArchive, FolderEntry
 from node.containers.archive_members import CHUNK_BYTES, Member
+from node.containers.layer_store import LayerStore, OpenLayer
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 
 class _LayerFile(io.RawIOBase):
-    def __init__(self, layer: StoredLayer) -> None:
+    def __init__(self, layer: OpenLayer) -> None:
         self._layer, self._offset = layer, 0
 
     def readable(self) -> bool:
@@ -33,15 +33,16 @@ class _LayerFile(io.RawIOBase):
         return len(part)
 
 
-def read_members(store: Path | None, archive: FolderArchive) -> Iterator[Member]:
-    """Yield an archive's members, parents first; ``store`` is Podman's storage folder.
+def read_members(store: LayerStore | None, archive: FolderArchive) -> Iterator[Member]:
+    """Yield an archive's members, parents first.
 
     The whole layer is verified first. Links, devices and paths that leave the folder are refused.
     """
     try:
-        layer = _verified_layer(store, archive)
-        stream = io.BufferedReader(_LayerFile(layer), CHUNK_BYTES)
-        with tarfile.open(fileobj=stream, mode="r|", encoding="utf-8") as tar:
+        with (
+            _open_verified(store, archive) as stream,
+            tarfile.open(fileobj=stream, mode="r|", encoding="utf-8") as tar,
+        ):
             while header := tar.next():
                 if not (header.isfile() or header.isdir()):
                     raise tarfile.ReadError(f"{header.name!r} is neither a file nor a folder")
@@ -59,17 +60,16 @@ def sync_files() -> None:
     os.sync()
 
 
-def _verified_layer(store: Path | None, archive: FolderArchive) -> StoredLayer:
-    index = stored_layers.read_index(store, archive.image_id) if store else None
+@contextmanager
+def _open_verified(store: LayerStore | None, archive: FolderArchive) -> Iterator[IO[bytes]]:
+    index = stored_layers.read_index(store.folder, archive.image_id) if store else None
     if store is None or index is None or index.sizes != (archive.size,):
         raise StoreError("the image is not in Podman's store")
     digest = index.layers[0].digest
-    layer = stored_layers.open_layers(store).get(digest)
-    if layer is None:
-        raise StoreError("its layer was removed")
-    checksum = hashlib.sha256()
-    for offset in range(0, archive.size, CHUNK_BYTES):
-        checksum.update(layer.read(offset, CHUNK_BYTES))
-    if f"sha256:{checksum.hexdigest()}" != digest:
-        raise StoreError("its files are damaged")
-    return layer
+    with store.open_layer(archive.image_id, digest) as layer:
+        checksum = hashlib.sha256()
+        for offset in range(0, archive.size, CHUNK_BYTES):
+            checksum.update(layer.read(offset, CHUNK_BYTES))
+        if f"sha256:{checksum.hexdigest()}" != digest:
+            raise StoreError("its files are damaged")
+        yield io.BufferedReader(_LayerFile(layer), CHUNK_BYTES)

@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Thread
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
@@ -94,6 +94,8 @@ class PodmanRequest(NamedTuple):
     """Whether the request is for the Docker-compatible API instead."""
     discards_output: bool = False
     """Whether the body of a successful response is read but not kept, and so has no size limit."""
+    output: IO[bytes] | None = None
+    """An empty file that gets the body of a successful response, which then has no size limit."""
     is_idempotent: bool = True
     """Whether the request may be sent again after Podman closed the connection."""
 
@@ -217,6 +219,10 @@ class PodmanApi:
         try:
             if request.discards_output and reply.status_code < HTTP_BAD_REQUEST:
                 deque(reply.iter_content(CHUNK_BYTES), maxlen=0)
+                return PodmanReply(reply.status_code, b"")
+            if request.output and reply.status_code < HTTP_BAD_REQUEST:
+                request.output.seek(0)  # this may be the second attempt
+                request.output.writelines(reply.iter_content(CHUNK_BYTES))
                 return PodmanReply(reply.status_code, b"")
             path_stat = reply.headers.get("X-Docker-Container-Path-Stat", "")
             return PodmanReply(reply.status_code, _read(reply), path_stat)

@@ -32,6 +32,7 @@ from node.containers import (
     processes,
     secret_mounts,
     user_ids,
+    written_files,
 )
 from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
@@ -60,6 +61,7 @@ from node.device import devfs
 
 if TYPE_CHECKING:
     from node.containers.host_folders import HostFolders
+    from node.containers.layer_store import LayerStore
     from node.containers.volume_seeds import VolumeSeeder
 
 STOP_TIMEOUT_MARGIN = 30.0
@@ -120,6 +122,8 @@ class PodmanRuntime:
         self.logs = LogRotator(host.logs)
         self._files = ConfigFiles(host.files)
         self._creations = CreationTracker()
+        self._recreating: frozenset[str] = frozenset()
+        """The names of removed containers that are about to be created again, with their logs."""
         self._secrets = SecretSetup(self._api, host)
         self._decrypt, self._seed_lock = decrypt, Lock()
         self._probe_commands = ProbeCommands(self._api)
@@ -161,6 +165,8 @@ class PodmanRuntime:
             case Stop():
                 await self.stop(action.container, is_immediate=action.is_immediate)
             case Remove():
+                if action.recreated_as:
+                    self._recreating |= {action.recreated_as}
                 await self._remove_gracefully(action.container)
             case _:
                 assert_never(action)
@@ -180,7 +186,9 @@ class PodmanRuntime:
 
         The new container may reuse the `VOLUME` data of the containers in ``replaces``.
         """
-        with self._creations.creating(container_spec.container_name(replica)):
+        name = container_spec.container_name(replica)
+        with self._creations.creating(name):
+            self._recreating -= {name}
             return await self._prepare_and_create(replica, replaces)
 
     async def _prepare_and_create(
@@ -335,6 +343,17 @@ class PodmanRuntime:
         answer = await self._call(PodmanRequest("GET", path, query, within=LAYER_SIZE_TIMEOUT))
         return int(answer.json().get("SizeRw") or 0)
 
+    async def written_files(self, container: str) -> tuple[str, ...] | None:
+        """Return the files that a container wrote outside its volumes, or None on any error."""
+        try:
+            changes = await run_in_thread(self._api.get, f"/containers/{container}/changes")
+            details = await run_in_thread(self._api.get, f"/containers/{container}/json")
+        except EdgeError:  # a damaged container must still be removable
+            return None
+        mounts = [each["Destination"] for each in details.get("Mounts") or ()]
+        mounts += details["HostConfig"].get("Tmpfs") or ()
+        return written_files.select_written_files([e["Path"] for e in changes or ()], mounts)
+
     async def has_image(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
         return await run_in_thread(self._images.has_image_uncached, image_id)
@@ -385,7 +404,7 @@ class PodmanRuntime:
                 raise RuntimeFailure(f"cannot parse Podman's container list: {error}") from error
             names = [name for entry in listed for name in entry.names or ()]
             self._exits.prune(entry.id for entry in listed)
-            self.logs.prune(names)
+            self.logs.prune((*names, *self._recreating, *creating))
             self._files.prune(name for name in names if name not in creating)
             ours = [each for entry in listed if (each := self._container(entry))]
             self.veths.sync_with_containers(each for each in ours if each.name not in creating)
@@ -424,6 +443,7 @@ class PodmanRuntime:
         address, ports = labels.get(veth.ADDRESS_LABEL, ""), labels.get(veth.PORTS_LABEL, "")
         process = ProcessInfo(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         last = self._exits.last_exit(process)
+        missing = devfs.missing_devices(identity.devices)
         return Container(
             id=entry.id,
             name=name,
@@ -449,6 +469,8 @@ class PodmanRuntime:
             has_device_shell=secret_mounts.HOST_SHELL_MOUNTED_LABEL in labels,
             host_name=labels.get(veth.NAME_LABEL, ""),
             files=self._files.loaded_config_digest(name),
+            missing_devices=tuple(missing),
+            has_wrong_device=devfs.is_any_number_in_use(missing.values()),
         )
 
     def _remove_stopped(self, container: str) -> None:
@@ -487,7 +509,7 @@ class PodmanRuntime:
         try:
             declared = self._images.declared_volume_paths(image_id)
             if replica.seeds:
-                self._seeder().seed_missing_volumes(replica, spec["image"], self._store)
+                self._seeder().seed_missing_volumes(replica, spec["image"], self._layer_store())
             if replica.workload.secrets:
                 spec = self._secrets.add_secrets_to_spec(spec, replica)
             if replica.workload.mounts:
@@ -501,6 +523,11 @@ class PodmanRuntime:
         with self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
 
+    def _layer_store(self) -> "LayerStore | None":
+        from node.containers.layer_store import LayerStore  # noqa: PLC0415 - saves memory
+
+        return LayerStore(self._store, self._api) if self._store else None
+
     def _write_mounts(
         self, spec: Mapping[str, Any], replica: Replica, image_volumes: Iterable[str]
     ) -> None:
@@ -509,7 +536,7 @@ class PodmanRuntime:
         workload = replica.workload
         targets = self._host_folders().nested_file_targets(workload, spec["name"], spec["image"])
         mounted_files.write_mounts(
-            self._host.files, workload, spec, image_volumes, targets, store=self._store
+            self._host.files, workload, spec, image_volumes, targets, store=self._layer_store()
         )
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:

@@ -177,6 +177,10 @@ class Container(Struct, frozen=True, kw_only=True):
     """The image that a virtual machine boots from."""
     volumes: tuple[str, ...] = ()
     """Podman's names of the persistent volumes at the `VOLUME` paths of the container's image."""
+    missing_devices: tuple[str, ...] = ()
+    """The paths in /dev that were passed to the container, and no longer exist."""
+    has_wrong_device: bool = False
+    """Whether other hardware now has the device number of one of `missing_devices`."""
 
     @property
     def is_running(self) -> bool:

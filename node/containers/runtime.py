@@ -76,6 +76,9 @@ class Runtime(Protocol):
     async def writable_layer_bytes(self, container: str) -> int:
         """Return the size of a container's writable layer, in bytes."""
 
+    async def written_files(self, container: str) -> tuple[str, ...] | None:
+        """Return the files that a container wrote outside its volumes, or None on any error."""
+
     async def has_image(self, image_id: str) -> bool:
         """Return whether an image is present right now; an image key works too."""
 

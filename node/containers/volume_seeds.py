@@ -21,6 +21,7 @@ from edge.errors import EdgeError, RuntimeFailure
 from edge.model.folders import Folder
 from node.containers import folder_archives, seed_archive
 from node.containers.archive_members import Member
+from node.containers.layer_store import LayerStore
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.replica import DecryptNamedSecrets, Replica, Seed
 from node.containers.stored_volumes import (
@@ -42,7 +43,9 @@ class VolumeSeeder:
     def __init__(self, api: PodmanApi, decrypt: DecryptNamedSecrets, lock: Lock) -> None:
         self._api, self._decrypt, self._lock = api, decrypt, lock
 
-    def seed_missing_volumes(self, replica: Replica, image: str, store: Path | None = None) -> None:
+    def seed_missing_volumes(
+        self, replica: Replica, image: str, store: LayerStore | None = None
+    ) -> None:
         """Create and fill those of a replica's seeded volumes that do not exist.
 
         ``store`` is Podman's storage folder, which has the large seeds.
@@ -100,7 +103,7 @@ class VolumeSeeder:
         return store.list_volumes() if markers else listing
 
     def _seed(
-        self, name: str, seed: Seed, replica: Replica, image: str, store: Path | None
+        self, name: str, seed: Seed, replica: Replica, image: str, store: LayerStore | None
     ) -> None:
         contents = self._contents(replica.deployment, seed.folder)
         marker = name + SEED_MARKER_SUFFIX

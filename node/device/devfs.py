@@ -6,7 +6,7 @@ it, where the daemon can read names and owners but cannot open devices.
 
 import os
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from edge.errors import ConfigError
@@ -90,6 +90,20 @@ def device_numbers_changed(label: str) -> bool:
     return bool(names) and passthrough.device_numbers_differ(
         label, passthrough.encode_device_numbers_label(resolve_devices(names))
     )
+
+
+def missing_devices(label: str) -> dict[str, str]:
+    """Return path → ``major:minor`` for the paths in a container's device label that are gone."""
+    numbers = passthrough.decode_device_numbers_label(label)
+    return {k: v for k, v in numbers.items() if resolve_device(k, host_dev_folder()) is None}
+
+
+def is_any_number_in_use(numbers: Collection[str]) -> bool:
+    """Return whether a device of the host has one of these ``major:minor`` numbers."""
+    if not numbers:
+        return False
+    present = list_devices(host_dev_folder()).values()
+    return any(f"{os.major(each)}:{os.minor(each)}" in numbers for each in present)
 
 
 class HotplugWatcher:

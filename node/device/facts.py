@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from edge.blobs.podman_store import READABLE_DRIVERS
 from edge.errors import RuntimeFailure
 from edge.files import read_small_file_or_empty
 from edge.model import Facts, Port, Protocol
@@ -20,6 +21,7 @@ from edge.placement import device_files
 from edge.units import KIB
 from node.device import devfs, hardware
 from node.device.disk_space import FreeSpace
+from node.device.problems import DeviceProblems
 
 ARCHITECTURES = {
     "x86_64": "amd64",
@@ -53,6 +55,7 @@ IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
 """The start of the ephemeral port range, used by UDP clients and auto-bound sockets (ip(7))."""
+MIN_PODMAN_VERSION = 4
 MIN_PODMAN_VERSION_FOR_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
 ProgramInstalledCheck = Callable[[str], object]
@@ -189,6 +192,9 @@ def find_podman_problem(
         return f"cannot run containers: {problem}; install both for the same CPU"
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
+    if 0 < major < MIN_PODMAN_VERSION:
+        advice = f"install Podman {MIN_PODMAN_VERSION}.0 or later"
+        return f"cannot run containers: Podman {version} is too old; {advice}"
     is_netavark = host.get("networkBackend") == "netavark"
     if is_netavark and 0 < major < MIN_PODMAN_VERSION_FOR_NFTABLES and not is_installed("iptables"):
         return "cannot set up container networking: iptables was not found; install iptables"
@@ -202,3 +208,21 @@ def rootless_warning(info: Mapping[str, Any]) -> str:
         return ""
     problem = "Podman runs rootless, so its containers have remapped users and cannot read secrets"
     return f"{problem}; set `podman` to the socket of a rootful Podman"
+
+
+def report_storage_limitation(info: Mapping[str, Any], problems: DeviceProblems) -> None:
+    """Report whether Podman stores images in a layout that Tutti cannot read."""
+    driver = info["store"].get("graphDriverName") or "overlay"
+    options = info["store"].get("graphOptions") or {}
+    has_composefs = str(options.get("overlay.use_composefs")).lower() in {"true", "t", "1"}
+    if driver in READABLE_DRIVERS and not has_composefs:
+        problems.resolve("image-store")
+        return
+    layout = "composefs" if has_composefs else f"the {driver} driver"
+    problems.report(
+        "image-store",
+        f"Podman stores images with {layout}, so Tutti cannot check them for corruption, "
+        "share them with neighbours or download updates as deltas",
+        "set up devices with the overlay driver and without use_composefs in storage.conf",
+        is_limitation=True,
+    )

@@ -75,9 +75,14 @@ def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
     return " ".join(sorted(f"{name}={each.major}:{each.minor}" for name, each in plain.items()))
 
 
+def decode_device_numbers_label(label: str) -> dict[str, str]:
+    """Return path → ``major:minor``."""
+    return {name: number for name, _, number in (e.rpartition("=") for e in label.split())}
+
+
 def device_paths_in_label(label: str) -> tuple[str, ...]:
     """Return the /dev paths in a container label of the form ``/dev/ttyUSB0=188:0 …``."""
-    return tuple(each.rpartition("=")[0] for each in label.split())
+    return tuple(decode_device_numbers_label(label))
 
 
 def device_numbers_differ(old_label: str, new_label: str) -> bool:
@@ -86,10 +91,8 @@ def device_numbers_differ(old_label: str, new_label: str) -> bool:
     A replugged device may become ``ttyACM1`` under the same by-id path. A missing
     device is ignored, because it may return unchanged.
     """
-    before, after = (
-        {name: number for name, _, number in (e.rpartition("=") for e in text.split())}
-        for text in (old_label, new_label)
-    )
+    before = decode_device_numbers_label(old_label)
+    after = decode_device_numbers_label(new_label)
     return any(after.get(name, number) != number for name, number in before.items())
 
 

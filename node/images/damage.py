@@ -56,12 +56,11 @@ def check_image_integrity(store: Path, image_id: str) -> ImageDamage:
 
 
 def _corrupt_files(store: Path, layer: str) -> Iterator[str]:
-    """Yield the files of a layer that differ from what was pulled."""
+    """Yield the files of a layer that differ from what was pulled; none if that is unknown."""
+    folder = podman_store.layer_folder(store, layer)
+    if folder is None:
+        return
     for metadata in store.glob(f"*-layers/{layer}.tar-split.gz"):
-        driver = metadata.parent.name.removesuffix("-layers")
-        folder = store / driver / layer / "diff"
-        if not folder.is_dir():  # `vfs` keeps whole file systems
-            folder = store / driver / "dir" / layer
         try:
             for entry in _files(metadata):
                 if entry.size and not _is_intact(folder, entry):

@@ -16,6 +16,7 @@ from msgspec import Struct, field
 
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
+from node.containers import written_files
 from node.containers.actions import Pull, Remove, Stop
 from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.containers.runtime import Runtime
@@ -155,6 +156,8 @@ class ImageRepairer(Struct, kw_only=True):
             if container.is_running:
                 stop = Stop(slot=container.slot, container=container.id, reason=why)
                 await self.runtime.perform(stop)
+            if (paths := await self.runtime.written_files(container.id)) != ():
+                self.emit_event("recreated", container.slot, written_files.describe_loss(paths))
             remove = Remove(slot=container.slot, container=container.id, reason=why)
             await self.runtime.perform(remove)
         for image in sorted(images):

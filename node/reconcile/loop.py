@@ -11,9 +11,9 @@ the last listing.
 
 import asyncio
 from asyncio import TaskGroup
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from msgspec import Struct, field
@@ -23,11 +23,19 @@ from edge.errors import EdgeError, TemporaryError
 from edge.model import Port, ReplicaStatus
 from edge.names import Slot
 from edge.placement import platforms
-from node.containers import container_spec, processes
-from node.containers.actions import Action, ProvideSecrets, Pull, Start, Stop, required_pulls
+from node.containers import container_spec, processes, written_files
+from node.containers.actions import (
+    Action,
+    ProvideSecrets,
+    Pull,
+    Remove,
+    Start,
+    Stop,
+    required_pulls,
+)
 from node.containers.container_spec import HostSettings
 from node.containers.processes import ExitWatcher
-from node.containers.replica import Replica, RuntimeSnapshot
+from node.containers.replica import Container, Replica, RuntimeSnapshot
 from node.containers.runtime import Runtime
 from node.containers.vault import Vault
 from node.desired import active_hours
@@ -54,6 +62,7 @@ from node.reconcile.backends import Readiness
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
+from node.reconcile.recreation import RecreationTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.rollout import failures
@@ -104,6 +113,7 @@ class Reconciler(Struct, kw_only=True):
     _history: RestartHistory = field(default_factory=dict)
     _readiness: Readiness = field(default_factory=dict)
     _flight: InFlightActions = field(default_factory=InFlightActions)
+    _recreations: RecreationTracker = field(default_factory=RecreationTracker)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _snapshot: RuntimeSnapshot = field(default_factory=RuntimeSnapshot)
     _is_reconciling: bool = False
@@ -125,6 +135,21 @@ class Reconciler(Struct, kw_only=True):
         replicas = (*self.agent.replicas(), *self.agent.blue_replicas())
         wanted = [each.workload.ports for each in replicas]
         return tuple(port for ports in (*bound, *wanted) for port in ports)
+
+    @contextmanager
+    def operator_restart(self, container: Container, *, recreate: bool) -> Iterator[None]:
+        """End a replica's backoff. With ``recreate``, a start in this block replaces it."""
+        if record := self._history.get(container.slot):
+            self._history = {**self._history, container.slot: replace(record, failures=0)}
+        self._recreations.forget_ended_loops(self._history)
+        if recreate:
+            self._recreations.requested.add(container.id)
+        self.wakeup.request_replan()
+        try:
+            yield
+        finally:
+            if recreate:
+                self._recreations.requested.discard(container.id)
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
@@ -180,6 +205,7 @@ class Reconciler(Struct, kw_only=True):
                 self._begin(group, chain)
         self._cancel_unneeded_pulls(plan)
         self._check_failing_images(group, plan, replicas, now)
+        self._check_written_files(group, replicas)
         self._update_statuses(plan)
         self._publish_observed(plan)
         collect_at = self._collect_image(group, (*replicas, *standbys), observed, now)
@@ -330,6 +356,21 @@ class Reconciler(Struct, kw_only=True):
             if any(self.image_repair.is_check_due(image, failures, now) for image in images):
                 self._diagnose(group, replica, self._repair_images)
 
+    def _check_written_files(self, group: TaskGroup, replicas: Iterable[Replica]) -> None:
+        """Check whether new containers might end the crash loops of these replicas."""
+        self._recreations.forget_ended_loops(self._history)
+        for replica in replicas:
+            record = self._history.get(replica.key)
+            if record and self._recreations.is_check_due(replica.key, record):
+                self._diagnose(group, replica, self._list_written_files)
+
+    async def _list_written_files(self, replica: Replica) -> None:
+        record = self._history.get(replica.key)
+        container = self._current_container(replica)
+        if record and container and not replica.workload.run:
+            paths = await self.runtime.written_files(container.id)
+            self._recreations.record_files(replica.key, record, container.id, paths)
+
     async def _repair_images(self, replica: Replica) -> bool:
         """Repair a replica's corrupt image and reset the backoff; return True if repaired."""
         for pull in required_pulls(replica, self.host.architecture).values():
@@ -341,14 +382,16 @@ class Reconciler(Struct, kw_only=True):
                 return True
         return False
 
+    def _current_container(self, replica: Replica) -> Container | None:
+        identity = (replica.slot, container_spec.spec_digest(replica, self.host))
+        return next((e for e in self._snapshot.containers if (e.slot, e.spec) == identity), None)
+
     async def _last_lines(self, replica: Replica) -> str:
-        spec = container_spec.spec_digest(replica, self.host)
-        for each in self._snapshot.containers:
-            if each.slot == replica.slot and each.spec == spec:
-                with suppress(EdgeError, TimeoutError):  # report the failure without a log
-                    async with asyncio.timeout(FAILURE_LOG_READ_TIMEOUT):
-                        log = await self.runtime.log(each.id, lines=failures.MAX_LOG_LINES)
-                        return failures.sanitized_log_tail(log)
+        if container := self._current_container(replica):
+            with suppress(EdgeError, TimeoutError):  # report the failure without a log
+                async with asyncio.timeout(FAILURE_LOG_READ_TIMEOUT):
+                    log = await self.runtime.log(container.id, lines=failures.MAX_LOG_LINES)
+                    return failures.sanitized_log_tail(log)
         return ""
 
     async def _observe(self, replicas: Iterable[Replica]) -> None:
@@ -383,6 +426,7 @@ class Reconciler(Struct, kw_only=True):
             promoted=promoted,
             on_wrong_network=self.agent.on_wrong_network,
             storage_violations=self.storage.violations,
+            to_recreate=self._recreations.containers(),
             # An observation that began before a chain finished may be out of date.
             busy=self._flight.unsettled_replicas,
             free_space=self.free_space(),
@@ -440,6 +484,10 @@ class Reconciler(Struct, kw_only=True):
             await self._prepare_start(action)
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
             await self.before_stop(action.container)
+        if isinstance(action, Remove) and action.recreated_as:
+            paths = await self.runtime.written_files(action.container)
+            if paths != ():
+                self.agent.emit_event("recreated", action.slot, written_files.describe_loss(paths))
         if not isinstance(action, Pull):
             return await perform.perform_action(
                 action, self.runtime, self.vault, self._open_secrets
@@ -487,6 +535,8 @@ class Reconciler(Struct, kw_only=True):
         for status in plan.statuses:
             if status.restarts > before.get(status.slot, status.restarts):
                 text = f"container restarted (restart {status.restarts})"
+                if cause := plan.history[status.slot].problem:
+                    text += f": {cause}"
                 self.agent.emit_event("restarted", status.slot, text)
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses

@@ -11,7 +11,10 @@
 - An exited or unhealthy container is restarted when `backoff` allows. With ``health.restart =
   false``, an unhealthy one is left alone, and reported as running but not healthy.
 - A container over its storage limit is removed at once, and recreated with backoff.
-- A container that Podman wrongly reports as running, or cannot start, is recreated.
+- A container that Podman wrongly reports as running, or cannot start, is recreated. So is one that
+  `node.reconcile.recreation` selects.
+- A container is not started while one of its host devices is missing: it keeps the device's
+  number, which other hardware may get. If that happens while it runs, it is stopped.
 """
 
 from collections.abc import Iterable, Mapping
@@ -78,6 +81,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """Container name → digest of the secrets currently written for that container."""
     storage_violation: str = ""
     """The error message if the current container exceeds its storage limit, or ""."""
+    needs_recreation: bool = False
+    """Whether the current container is replaced instead of being started again."""
     verdict: HealthVerdict | None = None
     """The health check result of the current container, or None before its first probe."""
     unhealthy_reason: str = "unhealthy"
@@ -90,6 +95,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
         current = None if self.storage_violation else self.current
         if current is None or current.is_running:
             return current
+        if self.needs_recreation and self.has_image:
+            return None
         is_broken = self.record.failed_actions >= backoff.RECREATE_AFTER_FAILURES
         return current if current.state in STARTABLE_STATES and not is_broken else None
 
@@ -146,20 +153,30 @@ def plan_replica(inputs: ReplicaStepInput) -> ReplicaStep:
         if inputs.storage_violation:  # at once: the disk may fill up during a backoff
             gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
+        if inputs.current.has_wrong_device and (reason := _describe_missing_devices(inputs)):
+            stops = _stops([inputs.current], reason)
+            return ReplicaStep(state="stopping", reason=reason, actions=stops)
         return _running(inputs, inputs.current)
     waiting = wait_for_image_or_secrets(inputs) or wait_for_free_host_port(inputs)
     return waiting or _not_running(inputs)
 
 
 def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:
-    """Return the waiting status of a replica that lacks its image or secrets, or else None."""
+    """Return the waiting status of a replica that lacks its image, secrets or hardware, or None."""
     if not inputs.image_id:
         reason = f"cannot run on this device: no image was signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
     needs_image = inputs.reusable_container is None and not inputs.has_image
-    if reason := inputs.replica.waits_for:
+    if reason := inputs.replica.waits_for or _describe_missing_devices(inputs):
         return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
     return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
+
+
+def _describe_missing_devices(inputs: ReplicaStepInput) -> str:
+    current = inputs.current
+    if current is None or not current.missing_devices or inputs.replica.workload.disk:
+        return ""  # a virtual machine's only device is KVM, which is optional
+    return f"waiting for {current.missing_devices[0]}, which is not connected to this device"
 
 
 def _paused(inputs: ReplicaStepInput) -> ReplicaStep:
@@ -201,7 +218,9 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     if is_unhealthy and inputs.replica.restarts_if_unhealthy:
         if not is_ready:
             return wait_for_restart_backoff(inputs)
-        restart = (*tidy, *update, *_restart_actions(current, inputs.replica.version))
+        kill, start = _restart_actions(current, inputs.replica.version)
+        can_start = not (inputs.needs_recreation or current.missing_devices)
+        restart = (*tidy, *update, kill, start) if can_start else (kill,)
         reason = inputs.record.problem or "unhealthy"
         return ReplicaStep(state="starting", reason=reason, actions=restart)
     if update and signal and not has_started:
@@ -320,7 +339,7 @@ def start_actions(inputs: ReplicaStepInput) -> Actions:
     rest = [each for each in inputs.others if each not in staying]
     creation = () if reusable else _create_actions(inputs, conflicting, rest, reason)
     container, replica = reusable.id if reusable else inputs.name, inputs.replica
-    return (
+    actions = (
         *creation,
         *_stops(rest, reason),
         *_secret_actions(inputs, is_new=bool(creation)),
@@ -333,6 +352,22 @@ def start_actions(inputs: ReplicaStepInput) -> Actions:
             is_job=replica.attempt is not None,
         ),
         *_removals(rest, reason, inputs.secret_digests),
+    )
+    return _mark_repairs(inputs, actions)
+
+
+def _mark_repairs(inputs: ReplicaStepInput, actions: Actions) -> Actions:
+    """Mark the removals that no change of the workload asks for, so that they are reported."""
+    if inputs.replica.attempt:
+        return actions
+    repaired = {each.id for each in inputs.others if not each.spec}  # as after a replug
+    if inputs.current:
+        repaired.add(inputs.current.id)
+    return tuple(
+        replace(action, recreated_as=inputs.name)
+        if isinstance(action, Remove) and action.container in repaired
+        else action
+        for action in actions
     )
 
 

@@ -71,6 +71,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """Replicas whose old (blue) side is kept only for a rollback."""
     on_wrong_network: frozenset[str] = frozenset()
     """The IDs of containers to replace, although they match their replica."""
+    to_recreate: frozenset[str] = frozenset()
+    """The IDs of the containers that are replaced instead of being started again."""
     busy: frozenset[str] = frozenset()
     """The keys of the action sequences (`ActionChain`) that are still running."""
     standbys: tuple[Replica, ...] = ()
@@ -397,6 +399,7 @@ class _Planner:
             has_image=self._missing_image(replica) is None,
             secret_digests=self.observed.secret_digests,
             storage_violation=violations.get(current.id, "") if current else "",
+            needs_recreation=current is not None and current.id in self.observed.to_recreate,
             verdict=verdict,
             unhealthy_reason=self.observed.unhealthy_reasons.get(process_key, "unhealthy"),
             record=record,

@@ -23,6 +23,7 @@ from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
+from node.reconcile.loop import Reconciler
 from node.remote.stream import CallStream
 from node.runs.scheduler import JobScheduler
 
@@ -68,6 +69,7 @@ class HandlerContext:
     traffic: NetworkManager
     runs: Callable[[], JobScheduler]
     """Returns this device's job scheduler."""
+    reconciler: Callable[[], Reconciler] | None = None
     on_volumes_changed: Callable[[], None] = lambda: None
     """Called after a call that may have created or removed a volume."""
     reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]] | None" = None

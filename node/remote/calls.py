@@ -10,6 +10,7 @@ from node.containers.container_spec import HostSettings
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
+from node.reconcile.loop import Reconciler
 from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ class RemoteCallServer:
     """Returns what `edge-node status` shows."""
     traffic: NetworkManager
     runs: Callable[[], JobScheduler]
+    reconciler: Callable[[], Reconciler] | None = None
     on_volumes_changed: Callable[[], None] = lambda: None
     reboot: "Handler | None" = None
     copies: "Callable[[], Copies] | None" = None
@@ -78,6 +80,7 @@ class RemoteCallServer:
             status=self.status,
             traffic=self.traffic,
             runs=self.runs,
+            reconciler=self.reconciler,
             on_volumes_changed=self.on_volumes_changed,
             reboot=self.reboot,
             copies=self.copies,

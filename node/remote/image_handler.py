@@ -26,6 +26,7 @@ async def send_image(call: RemoteCall, stream: CallStream) -> None:
     process = await asyncio.create_subprocess_exec(
         *EXPORT_COMMAND,
         store,
+        call.context.podman,
         request.image_id,
         request.layer,
         stdin=DEVNULL,

@@ -59,6 +59,9 @@ class FakeRuntime:
         self.asked.append(("written", container))
         return self.size
 
+    async def written_files(self, _container):
+        return ()
+
     async def has_image(self, image_id):
         self.asked.append(("has_image", image_id))
         return image_id in self.images

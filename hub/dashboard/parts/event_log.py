@@ -32,6 +32,7 @@ EVENT_BADGES: Mapping[str, Badge] = {
     "moved": "warning",
     "orphan": "warning",
     "paused": "warning",
+    "recreated": "warning",
     "refused": "warning",
     "restarted": "warning",
     "revoked": "inactive",

@@ -16,6 +16,7 @@ from edge.model import Workload
 from edge.model.folders import FolderArchive, FolderEntry, Permissions
 from node.containers.config.config_files import FOLDER_MODE
 from node.containers.config.config_mounts import mount_host_paths
+from node.containers.layer_store import LayerStore
 
 
 def write_mounts(  # noqa: PLR0913
@@ -25,13 +26,13 @@ def write_mounts(  # noqa: PLR0913
     image_volumes: Iterable[str],
     host_file_targets: Iterable[str] = (),
     *,
-    store: Path | None = None,
+    store: LayerStore | None = None,
 ) -> None:
     """Write the files and folders that the container with this Podman spec mounts.
 
     A mount point cannot be created in a read-only folder later, so each folder also gets those of
     the container's other mounts. ``host_file_targets`` are those that mount a file of the host,
-    which the daemon's sandbox may hide. ``store`` is Podman's storage folder, for large folders.
+    which the daemon's sandbox may hide. ``store`` has the images of large folders.
     """
     is_folder_by_target = dict.fromkeys(image_volumes, True)
     is_folder_by_target |= {each["Dest"]: True for each in spec["volumes"]}
@@ -71,7 +72,7 @@ def _write_folder(path: Path, entries: Iterable[FolderEntry]) -> None:
             _write_file(path / entry.path, entry)
 
 
-def _unpack(path: Path, archive: FolderArchive, store: Path | None) -> None:
+def _unpack(path: Path, archive: FolderArchive, store: LayerStore | None) -> None:
     from node.containers import folder_archives  # noqa: PLC0415 - saves memory
 
     for entry, _, content in folder_archives.read_members(store, archive):

@@ -274,7 +274,8 @@ class ImagePull:
             reference,
             frozenset(self._diff_ids),
         )
-        return {each: self._stored[each] for each in digests if each in self._stored}
+        bases = {each: self._stored[each] for each in digests if each in self._stored}
+        return {digest: layer for digest, layer in bases.items() if layer.is_readable}
 
     def _read_pack(self, source: SourceConfig, download: "PackDownload") -> Iterator[bytes]:
         layer, sent = download.layer, 0

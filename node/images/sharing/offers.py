@@ -46,13 +46,13 @@ class OfferBook(Struct, kw_only=True):
         digest, repository = question.digest, question.repository
         images = self._image_ids(device, question.scope, repository)
         image_id, size, is_bundled = digest, 0, False
-        is_stored = digest in images and stored_layers.read_index(self.store(), digest) is not None
+        is_stored = digest in images and self._is_readable(digest)
         if not is_stored and not self.release_files(device, digest):
             is_bundled = bool(self.bundles(image_keys.make_key(repository, digest), device))
             if not is_bundled:
                 image_id = next((e for e in sorted(images) if digest in self._layers(e)), "")
                 layer = stored_layers.open_layers(self.store()).get(digest) if image_id else None
-                if layer is None:
+                if layer is None or not layer.is_readable:
                     return None
                 size = layer.size
         token, key = os.urandom(TOKEN_BYTES), os.urandom(KEY_BYTES)
@@ -92,6 +92,13 @@ class OfferBook(Struct, kw_only=True):
             for required, image_id in keys
             if {required, repository} <= {"", *origins.get(image_id, ())}
         }
+
+    def _is_readable(self, image_id: str) -> bool:
+        index = stored_layers.read_index(self.store(), image_id)
+        if index is None:
+            return False
+        layers = stored_layers.open_layers(self.store())
+        return all(e.digest in layers and layers[e.digest].is_readable for e in index.layers)
 
     def _layers(self, image_id: str) -> Collection[str]:
         with suppress(WireError):

@@ -141,3 +141,8 @@ def test_rootless_podman_gives_a_warning():
     assert facts.rootless_warning(info()) == ""
     podman_info = facts.rootless_warning({"host": {"security": {"rootless": True}}})
     assert "cannot read secrets; set `podman` to the socket of a rootful Podman" in podman_info
+
+
+def test_podman_older_than_its_api_version_is_a_problem():
+    assert "3.4.4" in facts.find_podman_problem({"version": {"Version": "3.4.4"}}, "arm64", bool)
+    assert not facts.find_podman_problem({"version": {"Version": "4.0.0"}}, "arm64", bool)

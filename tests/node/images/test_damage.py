@@ -95,3 +95,10 @@ def test_chunked_crc_matches_the_bitwise_definition(parts: list[bytes]) -> None:
     for each in parts:
         result = damage.crc64(each, result)
     assert result == bitwise_crc64(b"".join(parts))
+
+
+def test_composefs_layer_is_not_called_corrupt(tmp_path: Path) -> None:
+    """Its files are stored under their digests, not their names."""
+    store(tmp_path).unlink()
+    (tmp_path / "overlay/base/composefs-data").mkdir()
+    assert damage.check_image_integrity(tmp_path, "base") == ImageDamage()

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import msgspec
@@ -9,6 +10,7 @@ import pytest
 
 from edge import audit, documents
 from edge.documents import Command
+from edge.model import ReplicaStatus
 from edge.remote import frames, handshake
 from edge.remote.bodies import RestartRequest
 from edge.remote.channel import RemoteCallChannel, RemoteCallResult
@@ -28,6 +30,9 @@ from tests.support.fake_runtime import FakeRuntime
 
 SLOT = "web/web.1"
 CONTAINER = replicas.a_container(replicas.a_replica(SLOT))
+HEALTHY = ReplicaStatus(
+    slot=CONTAINER.slot, deployment="web", workload="web", version=1, state="running", healthy=True
+)
 RESTART = msgspec.json.encode(RestartRequest(slot=SLOT)).decode()
 
 
@@ -62,7 +67,7 @@ class FakeDevice:
             device.ledger.record(verdict)
         log = journal.load(folder / "events")
         self.agent = Agent(device=device, journal=log, facts=a.facts())
-        self.agent.observed = ObservedState(containers=(CONTAINER,))
+        self.agent.observed = ObservedState(containers=(CONTAINER,), statuses=(HEALTHY,))
         self.runtime = FakeRuntime()
         self.now = 0.0
         self.answers = asyncio.Queue()
@@ -76,6 +81,7 @@ class FakeDevice:
             status=dict,
             traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
             runs=SimpleNamespace,  # used only by job calls
+            reconciler=lambda: SimpleNamespace(operator_restart=lambda *_, **__: nullcontext()),
         )
         return CallDispatcher(
             context=call_context, tasks=tasks, publish=self.publish, clock=lambda: self.now
@@ -178,7 +184,7 @@ async def start_call(target, dispatcher, *args, number=1, **changes):
 def mark_restarted(target):
     """Make the device observe that the container has restarted."""
     again = msgspec.structs.replace(CONTAINER, pid=4711, started_at=2)
-    target.agent.observed = ObservedState(containers=(again,))
+    target.agent.observed = ObservedState(containers=(again,), statuses=(HEALTHY,))
 
 
 async def test_runs_and_logs_a_signed_command(target, dispatcher):

@@ -1,0 +1,64 @@
+"""When a crash loop gets a new container."""
+
+import pytest
+
+from node.containers import written_files
+from node.containers.actions import Create, Remove, Start, Stop
+from node.reconcile.backoff import RestartRecord
+from node.reconcile.recreation import (
+    FAILURES_WITH_OTHER_FILES,
+    FAILURES_WITH_TEMPORARY_FILES,
+    RecreationTracker,
+)
+from tests.support import planning
+from tests.support.replicas import a_replica
+
+
+def crash_loop(tracker: RecreationTracker, paths) -> list[int]:
+    """Return the failures at which the container is recreated."""
+    recreated = []
+    for failures in range(100):
+        record = RestartRecord(failures=failures)
+        container = f"container-{len(recreated)}"
+        tracker.forget_ended_loops({"web": record})
+        if tracker.is_check_due("web", record):
+            tracker.record_files("web", record, container, paths)
+        if container in tracker.containers():
+            recreated.append(failures)
+    return recreated
+
+
+@pytest.mark.parametrize(
+    ("paths", "expected"),
+    [
+        ((), []),
+        (("/run/dbus/pid", "/app/server.pid"), [FAILURES_WITH_TEMPORARY_FILES]),
+        (("/run/dbus/pid", "/app/orders.db"), [FAILURES_WITH_OTHER_FILES]),
+        (None, [FAILURES_WITH_OTHER_FILES]),
+    ],
+)
+def test_each_crash_loop_gets_at_most_one_new_container(paths, expected):
+    tracker = RecreationTracker()
+    assert [crash_loop(tracker, paths) for _ in range(2)] == [expected, expected]
+
+
+def test_running_container_is_recreated_only_once_it_is_unhealthy():
+    wanted = a_replica()
+    device = planning.ready(wanted)
+    old = planning.running(device.model, wanted)
+    selected = frozenset({old.id})
+    assert not device.plan([wanted], to_recreate=selected).actions
+    plan = device.plan([wanted], to_recreate=selected, verdicts={old.process_key: "unhealthy"})
+    assert planning.kinds(plan) == [Stop]
+    device.model.perform(plan.actions[0])
+    assert planning.kinds(device.plan([wanted], to_recreate=selected)) == [Remove, Create, Start]
+
+
+def test_mount_points_and_parent_folders_are_not_written_files():
+    changes = ("/etc", "/srv", "/srv/data", "/app", "/app/db")
+    assert written_files.select_written_files(changes, ["/srv/data/"]) == ("/app/db",)
+
+
+def test_data_is_named_before_temporary_files():
+    paths = [*(f"/run/{number}" for number in range(100)), "/srv/db"]
+    assert "/srv/db" in written_files.describe_loss(paths)
