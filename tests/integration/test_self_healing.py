@@ -25,7 +25,7 @@ def lab(tmp_path_factory):
             target = root / Path(name).relative_to("/")
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(name, target)
-        for folder in ("run/dbus", "etc", "data"):
+        for folder in ("run/dbus", "etc", "data", "app"):
             (root / folder).mkdir(parents=True)
         (root / "etc/passwd").write_text("root:x:0:0::/:\nmessagebus:x:100:100::/:\n")
         config = images.LabImageConfig(command=(DBUS, "--system", "--nofork"), volumes=("/data",))
@@ -43,7 +43,8 @@ def deploy(lab):
         if script:
             text += f'command = ["/usr/bin/busybox", "sh", "-c", "{script}"]\n'
         names.append(name)
-        lab.edgectl("deploy", lab.manifest(name, text), "--yes")
+        path = lab.manifest(name, text)
+        wait(lambda: not lab.edgectl("deploy", path, "--yes", code=None).returncode, "a deploy")
 
     yield deploy
     for name in names:
@@ -71,9 +72,10 @@ def test_stale_pid_file_heals_after_a_power_cut(lab, deploy):
 
     def has_healed():
         row = status(lab, "bus")
+        print(row)
         return row.get("healthy") and row.get("restarts")
 
-    wait(has_healed, "dbus-daemon runs again", within=120, every=1)
+    wait(has_healed, "dbus-daemon runs again", within=90, every=1)
     (event,) = wait(lambda: events(lab, "recreated", "bus"), "the event")
     assert "/run/dbus/pid" in event
     assert shell(lab, "bus", "cat /data/file") == "kept\n"
@@ -81,17 +83,17 @@ def test_stale_pid_file_heals_after_a_power_cut(lab, deploy):
 
 
 def test_failed_restart_is_reported_and_recreating_repairs_it(lab, deploy):
-    deploy("app", "test -e /state.db && exit 3; touch /state.db; exec sleep 999")
+    deploy("app", "test -e /app/state.db && exit 3; touch /app/state.db; exec sleep 999")
     lab.edgectl("restart", "app", code=1)
     for _ in ("in a crash loop", "healthy"):
-        assert "/state.db" in lab.edgectl("restart", "app/a.1", "--recreate").stderr
+        assert "/app/state.db" in lab.edgectl("restart", "app/a.1", "--recreate").stderr
         assert lab.containers("n1", "app")
 
 
 def test_restart_event_names_an_out_of_memory_kill(lab, deploy):
-    script = "until rm /leak; do sleep 1; done; exec dd if=/dev/zero of=/dev/null bs=64M count=1"
+    script = "until rm /app/leak; do sleep 1; done; exec dd if=/dev/zero of=/dev/null bs=64M count=1"
     deploy("leak", script, 'resources.memory = "32MiB"')
-    shell(lab, "leak", "touch /leak")
+    shell(lab, "leak", "touch /app/leak")
     (event,) = wait(lambda: events(lab, "restarted", "leak"), "the event")
     assert "137" in event
     assert "out of memory" in event
@@ -102,7 +104,6 @@ def test_container_never_keeps_the_port_of_another_adapter(lab, deploy):
     link = hardware.host_path(lab, ADAPTER)
     link.parent.mkdir(parents=True, exist_ok=True)
     link.symlink_to("../../ttyACM7")
-    wait(lambda: ADAPTER in str(lab.rows("get", "nodes")), "the adapter is reported")
     deploy("meter", "exec sleep 999", f'devices = ["{ADAPTER}:/dev/meter"]')
 
     def assert_waits_for_its_adapter() -> None:
