@@ -360,7 +360,9 @@ def _mark_repairs(inputs: ReplicaStepInput, actions: Actions) -> Actions:
     """Mark the removals that no change of the workload asks for, so that they are reported."""
     if inputs.replica.attempt:
         return actions
-    repaired = {each.id for each in inputs.others if not each.spec}  # as after a replug
+    # The spec is "" after a replug, and unchanged for a container on the wrong network.
+    specs = {"", container_spec.spec_digest(inputs.replica, inputs.host)}
+    repaired = {each.id for each in inputs.others if each.spec in specs}
     if inputs.current:
         repaired.add(inputs.current.id)
     return tuple(

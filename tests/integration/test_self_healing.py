@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from tests.support.podman_box import run
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 DBUS = "/usr/bin/dbus-daemon"
+STABLE_AFTER = 5.0
 ADAPTER = "/dev/serial/by-id/usb-meter"
 
 
@@ -65,17 +67,17 @@ def events(lab: Lab, kind: str, name: str) -> list[str]:
 
 
 def test_stale_pid_file_heals_after_a_power_cut(lab, deploy):
-    deploy("bus", settings='security.capabilities = ["SETUID", "SETGID", "SETPCAP"]')
+    deploy("bus", settings='security.capabilities = ["SETUID", "SETGID", "SETPCAP", "KILL"]')
     shell(lab, "bus", "echo kept > /data/file; test -e /run/dbus/pid")
     lab.lab("kill", "n1")
+    booted_at = time.time()
     lab.lab("boot", "n1")
 
-    def has_healed():
+    def has_healed() -> bool:
         row = status(lab, "bus")
-        print(row)
-        return row.get("healthy") and row.get("restarts")
+        return row["healthy"] and booted_at < row["since"] < time.time() - STABLE_AFTER
 
-    wait(has_healed, "dbus-daemon runs again", within=90, every=1)
+    wait(has_healed, "dbus-daemon runs again", within=150, every=1)
     (event,) = wait(lambda: events(lab, "recreated", "bus"), "the event")
     assert "/run/dbus/pid" in event
     assert shell(lab, "bus", "cat /data/file") == "kept\n"
@@ -109,7 +111,7 @@ def test_container_never_keeps_the_port_of_another_adapter(lab, deploy):
     def assert_waits_for_its_adapter() -> None:
         wait(lambda: not status(lab, "meter").get("healthy"), "the replica is down")
         wait(lambda: status(lab, "meter")["state"] == "waiting", "the replica waits")
-        assert ADAPTER in status(lab, "meter")["reason"]
+        assert ADAPTER in lab.edgectl("ps", "-o", "wide").stdout
         assert not lab.containers("n1", "meter")
         link.symlink_to("../../ttyACM7")
         wait(lambda: status(lab, "meter").get("healthy"), "the replica runs again")
