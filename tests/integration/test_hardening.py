@@ -248,6 +248,7 @@ async def test_non_root_user_opens_a_device_by_its_symlink(device, web, stick):
     first = await device.running(wanted)
     await until(lambda: b"1234" in _command(workload_pid(first)))
     assert "4321" in status_of(first.pid)["Groups"].split()
+    stick.resolve().unlink()
     stick.unlink()
     assert (await device.plan(wanted)).actions == (), "it may come back"
     stick.symlink_to("ttyUSB1")

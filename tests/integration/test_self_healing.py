@@ -93,7 +93,7 @@ def test_failed_restart_is_reported_and_recreating_repairs_it(lab, deploy):
 
 
 def test_restart_event_names_an_out_of_memory_kill(lab, deploy):
-    script = "until rm /app/leak; do sleep 1; done; exec dd if=/dev/zero of=/dev/null bs=64M count=1"
+    script = "until rm /app/leak; do sleep 1; done; dd if=/dev/zero of=/dev/null bs=64M count=1"
     deploy("leak", script, 'resources.memory = "32MiB"')
     shell(lab, "leak", "touch /app/leak")
     (event,) = wait(lambda: events(lab, "restarted", "leak"), "the event")
