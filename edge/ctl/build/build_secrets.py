@@ -7,6 +7,7 @@ from pathlib import Path
 from edge.ctl.build import inputs
 from edge.ctl.build.local_images import COPY_BYTES, LocalImage
 from edge.ctl.home import contexts, protected_variables
+from edge.ctl.home.protected_files import ProtectedFiles
 from edge.errors import ImageError
 from edge.manifest.drafts import BuildSecret
 from edge.units import KIB
@@ -65,8 +66,7 @@ def check_image(image: LocalImage, secrets: Mapping[str, bytes]) -> None:
 
 
 def _read_file(path: Path, problem: str) -> bytes:
-    protected = map(inputs.real_path, own_credential_paths())
-    if any(map(inputs.real_path(path).is_relative_to, protected)):
+    if inputs.real_path(path) in ProtectedFiles():
         raise ImageError(protected_variables.explain_refusal(str(path)))
     if not path.is_file():
         raise ImageError(f"{problem}: {path} is not a file; create it, or correct the path")

@@ -14,16 +14,28 @@ VALUE = b"a-token-of-some-length"
     "source",
     [
         *({"env": each} for each in ("EDGE_OPERATOR_KEY", "COPY", "NEVER_SET")),
-        *({"file": each} for each in ("home/key", "link", "passphrase", "copy", "missing")),
+        *(
+            {"file": each}
+            for each in (
+                "home/contexts/key",
+                "link",
+                "passphrase",
+                "copy",
+                ".git/config",
+                "missing",
+            )
+        ),
     ],
     ids=str,
 )
 def test_own_credentials_and_missing_values_are_refused(source, tmp_path, monkeypatch):
-    (tmp_path / "home").mkdir()
-    (tmp_path / "home/key").touch()
+    (tmp_path / ".git").mkdir()
+    (tmp_path / ".git/config").touch()
+    (tmp_path / "home/contexts").mkdir(parents=True)
+    (tmp_path / "home/contexts/key").touch()
     (tmp_path / "passphrase").touch()
     (tmp_path / "copy").write_bytes(VALUE)
-    (tmp_path / "link").symlink_to("home/key")
+    (tmp_path / "link").symlink_to("home/contexts/key")
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "passphrase"))
     for name in ("EDGE_OPERATOR_KEY", "COPY"):
