@@ -36,6 +36,20 @@ def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
         raise StoreError(problem) from error
 
 
+def overwrite(path: Path, content: bytes) -> None:
+    """Overwrite the start of a file, with fsync; raise `StoreError` on failure.
+
+    This needs no free block, but is atomic only within one sector.
+    """
+    try:
+        with path.open("r+b") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError as error:
+        raise StoreError(f"cannot write {path}: {error.strerror}") from error
+
+
 def write_without_fsync(path: str, content: bytes) -> None:
     """Atomically replace a file on a tmpfs, without fsync; raise `StoreError`.
 

@@ -84,7 +84,7 @@ def diagnose_missing_secret(name: str) -> Diagnosis:
 
 def low_disk_space_advice(device: str) -> str:
     """Return the advice for a device that is low on disk space."""
-    return f"run `podman system df -v` on {device} to see what uses the space"
+    return f"see what uses the space: `edgectl volumes --on {device}`, or `podman system df` there"
 
 
 def low_disk_threshold(total: int) -> float:

@@ -42,6 +42,7 @@ from node.device import devfs, facts, journal, nft, systemd
 from node.device.cdi_watcher import CdiWatcher
 from node.device.device import Device
 from node.device.wallclock import ClockJumpDetector
+from node.disk.monitor import DiskMonitor
 from node.failover.loop import FailoverLoop
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
@@ -125,8 +126,10 @@ class _Daemon:
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         clock = ClockJumpDetector(device.clock() - seconds_since_boot())
+        self.disks = DiskMonitor(settings)
         self.agent = Agent(
             device=device,
+            evicted=self.disks.evicted,
             journal=journal.load(settings.state / status.EVENTS_FILE),
             facts=facts.collect_facts(settings.state),
             detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
@@ -346,6 +349,7 @@ class _Daemon:
                     self.calls.run(self.hub),
                     self.reconciler.run(),
                     self.reconciler.storage.run(),
+                    self.disks.run(self.agent, self._handle_desired_change, seconds_since_boot),
                     self.reconciler.runs.outputs.run(self.wakeup.request_replan),
                     self.failover.run(self.hub),
                     self.network.run(),
@@ -447,6 +451,7 @@ class _Daemon:
         """Record the image folder, whose disk is checked before a pull."""
         if store.is_dir() and store != self.image_folder:  # it may be hidden by the sandbox
             self.image_folder = store
+            self.disks.set_store(store)
             self.wakeup.request_replan()
 
     async def _write_status_loop(self) -> None:

@@ -131,6 +131,9 @@ PARTS = {
         "volumes and their data",
         integration("data duplicate_volumes rename_in_outage image_volumes volume_seeds"),
     ),
+    "full-disk": Part(
+        20, "remote repair of a full disk", integration("disk_reserve full_disk full_disk_systemd")
+    ),
     "log-forwarding": Part(
         6, "a log collector on a packaged device", integration("log_forwarding")
     ),

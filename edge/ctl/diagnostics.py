@@ -38,6 +38,7 @@ from edge.services import firewalls
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
 from edge.workload_health import WorkloadInput
+from node.device.disk_space import DISK_FULL_PROBLEM
 
 CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
 MAX_LISTED = 5
@@ -303,7 +304,8 @@ def _site_dns(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _disks(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices with a full disk, where replicas may fail at any time."""
-    full = [(row.name, tables.disk_warning(row)) for row in fleet.nodes]
+    unexplained = (e for e in fleet.nodes if all(p.kind != DISK_FULL_PROBLEM for p in e.problems))
+    full = [(row.name, tables.disk_warning(row)) for row in unexplained]
     for name, what in [each for each in full if each[1]][:MAX_LISTED]:
         advice = health_rules.low_disk_space_advice(name)
         yield problem_finding("devices", f"{name}: {what}", advice)

@@ -6,6 +6,9 @@ Both `edge-node uninstall` and the package run the scripts; its postrm has no Py
 
 from edge.services.site_dns import PROCESS_NAME
 
+STORE_RESERVE_FOLDER = "/var/lib/containers/storage/tutti-reserve"
+"""The emergency reserve on Podman's disk, which edge-node.service creates."""
+
 STOP_DNS_SCRIPT = f"""\
 for file in $(grep -lszx {PROCESS_NAME} /proc/[0-9]*/cmdline); do
     process=${{file%/cmdline}}

@@ -15,7 +15,7 @@ from msgspec import Struct, field
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, release_paths, runner, steps, system
-from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT
+from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
 from edge.install.release_store import NODE_STORE
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
@@ -201,5 +201,6 @@ def _purge(settings: Settings) -> None:
     if ids:
         system.run_command("podman", "rm", "--force", "--time", "10", *ids)
     system.run_command("sh", "-ec", REMOVE_NETWORK_SCRIPT)
+    shutil.rmtree(STORE_RESERVE_FOLDER, ignore_errors=True)
     for folder in (settings.state, settings.run, settings.state.with_name(UPDATER_FOLDER)):
         shutil.rmtree(folder, ignore_errors=True)

@@ -34,7 +34,7 @@ from edge.model import (
     Volume,
     Workload,
 )
-from edge.names import DeploymentName, Slot, WorkloadName, replica_of
+from edge.names import DeploymentName, Slot, WorkloadName, deployment_of, replica_of
 from edge.placement import platforms
 from edge.rollout import replacement
 from node.containers import log_config, secret_mounts, vm_spec
@@ -125,8 +125,17 @@ def container_name(replica: Replica) -> str:
     Deployment and workload names cannot contain ``_`` or ``.``, so the name is unique.
     It is never hexadecimal, which Podman could mistake for an ID prefix.
     """
-    part = replica_of(replica.slot).replace("@", "_").replace("~", "__")
-    return f"{TUTTI_PREFIX}-{replica.deployment}_{part}_r{replica.version}"
+    return f"{_name_stem(replica.deployment, replica.slot)}_r{replica.version}"
+
+
+def is_container_of(name: str, slot: str) -> bool:
+    """Return whether a container's name is that of any revision of a replica."""
+    return name.rpartition("_r")[0] == _name_stem(deployment_of(slot), slot)
+
+
+def _name_stem(deployment: str, slot: str) -> str:
+    part = replica_of(slot).replace("@", "_").replace("~", "__")
+    return f"{TUTTI_PREFIX}-{deployment}_{part}"
 
 
 def image_id(replica: Replica, architecture: str) -> str:

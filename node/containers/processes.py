@@ -194,6 +194,7 @@ def _is_in_container(pid: int, container_id: str) -> bool:
 PROC = Path("/proc")
 CONMON_COMMAND = "conmon"
 CONMON_ID_OPTION, CONMON_NAME_OPTION, CONMON_SESSION_OPTION = b"-c", b"-n", b"-u"
+CONMON_PID_FILE_OPTION = b"-p"
 COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 
 
@@ -205,6 +206,7 @@ class Conmon(Struct, frozen=True, kw_only=True):
     name: str
     session: str = ""
     """The ID of the exec session that it monitors, or else the container's ID."""
+    pid_file: str = ""
 
 
 def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
@@ -238,6 +240,14 @@ def kill_orphaned_container(monitor: Conmon, proc: Path = PROC) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def kill_container_process(monitor: Conmon) -> None:
+    """Kill the process that a conmon monitors, and leave conmon to record the exit."""
+    pid = files.read_small_file_or_empty(monitor.pid_file).strip()
+    with suppress(OSError):
+        if pid.isdecimal() and is_alive(int(pid), monitor.container):
+            os.kill(int(pid), signal.SIGKILL)
+
+
 def wait_for_exec_conmon(session: str, *, within: float) -> bool:
     """Block until the conmon of an exec session has exited; return False on a timeout."""
     for conmon in map(_read_conmon, PROC.glob("[0-9]*")):
@@ -263,7 +273,10 @@ def _read_conmon(folder: Path) -> Conmon | None:
     container = _option_value(arguments, CONMON_ID_OPTION)
     name = _option_value(arguments, CONMON_NAME_OPTION)
     session = _option_value(arguments, CONMON_SESSION_OPTION)
-    return Conmon(pid=int(folder.name), container=container, name=name, session=session)
+    pid_file = _option_value(arguments, CONMON_PID_FILE_OPTION)
+    return Conmon(
+        pid=int(folder.name), container=container, name=name, session=session, pid_file=pid_file
+    )
 
 
 def _option_value(arguments: list[bytes], option: bytes) -> str:

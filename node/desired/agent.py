@@ -36,6 +36,8 @@ from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
 from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
+EVICTION_REASON = "stopped because it fills the device's disk"
+
 
 @dataclass(slots=True, kw_only=True)
 class Agent:
@@ -72,6 +74,8 @@ class Agent:
     """Replica ID → when its last pause for a snapshot ended, in seconds since boot."""
     on_wrong_network: frozenset[str] = frozenset()
     """The IDs of containers on Podman's network that are to be recreated on Tutti's."""
+    evicted: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision that must not run, because it fills the disk."""
     _awaiting_dependencies: AssignedReplicas = field(default_factory=dict)
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
@@ -119,7 +123,7 @@ class Agent:
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
             self._clear_cache()
-            return False
+            return any(map(self.receiver.pending_stops.is_stopped, self.assigned.values()))
         received, has_new = result
         has_reports = self.rollouts.proofs.add_reports(received.evidence, self.ledger.deployments)
         before = self.upgrade_reports
@@ -161,6 +165,7 @@ class Agent:
             places = apply_only_rollbacks(decision.places, self.assigned, self.rollouts.bake)
             self._set_assigned(places)
             return
+        self.receiver.pending_stops.forget_saved(ledger)
         self.deferred = decision.deferred
         self._set_assigned(decision.places)
         with suppress(StoreError):  # the next call prunes what is left
@@ -270,6 +275,7 @@ class Agent:
         )
         waits = {**site.waits, **dict.fromkeys(unchecked, "checking its data"), **site.data.waits}
         stops = {**dict.fromkeys(site.stopping, "the device is rebooting"), **site.data.stops}
+        stops |= dict.fromkeys(self.evicted, EVICTION_REASON)
         paused = desired_replicas.stop_replicas(replicas, stops)
         return desired_replicas.apply_start_conditions(paused, waits, site.lapsed)
 
@@ -290,6 +296,13 @@ class Agent:
         """Return the assigned replica with this ID, even if it may not start yet."""
         place = self.assigned.get(slot)
         return next(iter(self._replicas((place,) if place else ())), None)
+
+    def stopping_replica_ids(self) -> frozenset[str]:
+        """Return the replicas that were stopped or removed, but may still have a container."""
+        is_stopped = self.receiver.pending_stops.is_stopped
+        unsaved = {slot for slot, place in self.assigned.items() if is_stopped(place)}
+        started = {str(each.slot) for each in self.observed.containers if not each.has_never_run}
+        return frozenset(unsaved | (started - self.assigned.keys()))
 
     def standby_replicas(self) -> tuple[Replica, ...]:
         """Return the replicas whose images to pull in advance, for a failover or an update.
@@ -325,7 +338,8 @@ class Agent:
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
         secrets, proved = self.device.secret_versions(), self.rollouts.bake.state.proved
-        replicas = desired_replicas.build_replicas(places, self.revisions, secrets, proved)
+        wanted = [each for each in places if not self.receiver.pending_stops.is_stopped(each)]
+        replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved)
         replicas = desired_replicas.substitute_labels(replicas, self.device_status())
         return self.image_ids.fill_in_image_ids(replicas)
 

@@ -1,17 +1,19 @@
 """Verifies the signed documents that a device receives, and stores the accepted ones.
 
 A document is on disk before the device acts on it. If a write fails, the in-memory set of verified
-documents is reloaded from disk and the documents are requested again later.
+documents is reloaded from disk and the documents are requested again later. Only deletions and
+stops take effect meanwhile (`node.desired.pending_stops`).
 """
 
 from collections.abc import Callable, Container, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from edge import documents
 from edge.errors import StoreError
 from edge.trust import Accepted, Known, Ledger, Refused
 from node.desired import inventory
 from node.desired.desired_replicas import RevisionKey
+from node.desired.pending_stops import PendingStops
 from node.desired.verification import DocumentVerifier, VerifiedDocuments
 from node.device.device import Device
 
@@ -26,6 +28,7 @@ class DocumentReceiver:
     """Records an event: kind, subject, text."""
     needs_resend: bool = False
     """Whether a document could not be stored and must be requested again."""
+    pending_stops: PendingStops = field(default_factory=PendingStops)
     _has_foreign_secret: bool = False
     """Whether a secret was refused for its scope; it may have overtaken a handover."""
 
@@ -41,6 +44,7 @@ class DocumentReceiver:
             self.emit("refused", refused.kind or "message", refused.problem)
             self._has_foreign_secret |= (refused.kind, refused.reason) == ("secret", "out-of-scope")
         new = (*self._missing(received.rollback_targets, revisions), *received.accepted)
+        self.pending_stops.add(each.document for each in received.accepted)
         try:
             self.device.store.save_documents((*new, *received.known), self.device.ledger)
         except StoreError as error:
@@ -60,6 +64,7 @@ class DocumentReceiver:
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
         self.intake.count_rejection(refused)
         self.emit("failed", "store", str(error))
+        self.pending_stops.mark_write_failed()
         self.needs_resend = True
 
     def _missing(

@@ -9,6 +9,8 @@ from msgspec import Struct
 
 from edge.model import MIB, Image, Workload
 
+DISK_FULL_PROBLEM = "disk-full"
+"""The kind of the device problem that names what fills a disk."""
 DISK_RESERVE = 64 * MIB
 """Bytes kept free for Podman's database and the container logs."""
 ASSUMED_IMAGE_SIZE_BYTES = 64 * MIB

@@ -242,7 +242,10 @@ class StateStore:
         if not content.isdigit():
             raise StoreError(f"boot counter {path} is corrupt; set it above its last value")
         number = max(int(content), at_least_after) + 1
-        files.write(path, b"%d" % number)
+        try:
+            files.write(path, b"%d" % number)
+        except StoreError:  # a device with a full disk must still report
+            files.overwrite(path, (b"%d" % number).zfill(len(content)))
         return number
 
     def _track_new_secret(self, document: Document) -> None:

@@ -6,6 +6,7 @@ from edge.errors import ConfigError
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import secret_mounts
+from node.desired.agent import EVICTION_REASON
 from node.remote.call import RemoteCall, workload_to_authorize_container
 from node.remote.exec_output import forward_output
 from node.remote.podman import exec_session
@@ -18,6 +19,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     request, container = call.decode_body(ExecRequest), call.container
     if not container.is_running:
         problem = f"cannot run a command in {container.slot}: its container is {container.state}"
+        if container.slot in call.context.agent.evicted:
+            raise ConfigError(f"{problem}, {EVICTION_REASON}")
         raise ConfigError(f"{problem}; see `edgectl logs {container.slot}`")
     request = _with_secret_variables(call, request)
     session = await exec_session.create_session(call.context.podman, container.id, request)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from edge.install import packages, release_paths
-from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT
+from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
 
 LIB_DIR = "/usr/lib"
 PYTHON_VERSIONS = ("3.11", "3.12", "3.13", "3.14")
@@ -64,7 +64,7 @@ NODE_PACKAGE = DebianPackage(
     units=("edge-guard.service", "edge-node.service"),
     remove_script=f"{STOP_DNS_SCRIPT}rm -rf {release_paths.NODE_RELEASES}\n",
     purge_paths=(
-        *("/var/lib/tutti-node", "/run/tutti-node"),
+        *("/var/lib/tutti-node", "/run/tutti-node", STORE_RESERVE_FOLDER),
         *("/var/lib/tutti-upgrade", "/run/tutti-upgrade"),
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml"),
     ),

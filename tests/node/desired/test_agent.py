@@ -6,8 +6,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from edge import documents, envelope
+from edge.ctl.deploy import overrides
 from edge.errors import StoreError, TrustError
 from edge.registry import access
 from edge.registry.access import RegistryAccess
@@ -225,6 +227,33 @@ def test_failed_write_leaves_the_ledger_unchanged(folder, monkeypatch):
     assert not node.receive(envelope.bundle([a.signed(a.deployment())]))
     assert "web" not in node.ledger.deployments
     assert node.intake.refusals == {"store: not-stored": 1}
+
+
+def refuse_write(*_: object) -> None:
+    raise StoreError("cannot write: No space left on device")
+
+
+@pytest.mark.parametrize("write", ["save_documents", "write_assigned_replicas"])
+@pytest.mark.parametrize("command", ["stop", "delete"])
+def test_removal_takes_effect_on_a_full_disk_despite_a_replay(folder, monkeypatch, write, command):
+    node = agent(folder)
+    first = envelope.bundle([a.signed(a.deployment()), assigned(node, a.place("web/web.1"))])
+    node.receive(first)
+    stopped = tuple(map(overrides.stop_workload, a.deployment().workloads))
+    removals = {
+        "stop": replace(a.deployment(version=3), workloads=stopped),
+        "delete": a.tombstone(version=3),
+    }
+    with monkeypatch.context() as patch:
+        patch.setattr(node.device.store, write, refuse_write)
+        node.receive(envelope.bundle([a.signed(removals[command]), assigned(node, seq=2)]))
+        assert not node.replicas()
+    node.receive(first)
+    node.receive(envelope.bundle([a.signed(a.deployment(version=2))]))
+    assert not node.replicas()
+    again = assigned(node, a.place("web/web.1", version=4), seq=3)
+    node.receive(envelope.bundle([a.signed(a.deployment(version=4)), again]))
+    assert [each.version for each in node.replicas()] == [4]
 
 
 def test_device_awaiting_approval_is_not_ready(folder):

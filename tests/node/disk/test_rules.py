@@ -1,0 +1,69 @@
+"""Which replicas count as filling a disk, and what the operator is advised to do."""
+
+import pytest
+
+from edge.units import GIB, MIB
+from node.disk import rules
+from node.disk.rules import Consumer, DiskStats, Space
+
+TOTAL = Space(8 * GIB, 500_000)
+PART = rules.part_size(TOTAL)
+
+
+def volume(deployment: str, mebibytes: float, inodes: int = 1) -> Consumer:
+    used = Space(int(mebibytes * MIB), inodes)
+    return Consumer("volume", f"{deployment}/v", used, frozenset({f"{deployment}/a.1"}))
+
+
+def disk(free: Space, total: Space = TOTAL) -> DiskStats:
+    return DiskStats(total, free, free)
+
+
+@pytest.mark.parametrize(
+    ("now", "parts_left", "blamed"),
+    [
+        ([volume("db", 5000.2), volume("rec", 103)], 7, ["rec/v"]),
+        ([volume("db", 5002), volume("rec", 102)], 7, ["db/v", "rec/v"]),
+        ([volume("db", 5000), volume("rec", 100, inodes=120)], 7, ["rec/v"]),
+        ([volume("db", 5000.2), volume("rec", 100)], 7, []),
+        ([volume("new", 4)], 7, []),
+        ([volume("new", 4)], 3, ["new/v"]),
+        ([volume(name, 1) for name in "abcd"], 0, []),
+    ],
+    ids=["one", "two", "inodes", "host process", "small", "small at last", "bounded"],
+)
+def test_growth_identifies_the_writer(now, parts_left, blamed):
+    before = [volume("db", 5000), volume("rec", 100)]
+    assert [each.name for each in rules.find_growing(before, now, PART, parts_left)] == blamed
+
+
+@pytest.mark.parametrize("size", [0, MIB, 32 * MIB, 500 * MIB, 1000 * GIB])
+def test_reserve_leaves_an_empty_disk_of_any_size_usable(size):
+    total = Space(size, 0)
+    reserved = rules.part_size(total).size * rules.part_count(total)
+    assert reserved <= min(size / 16, 32 * MIB)
+    assert not rules.is_low(disk(Space(size - reserved, 0), total), was_low=True)
+
+
+def test_released_reserve_does_not_count_as_a_repair():
+    assert rules.is_low(disk(Space(PART.size * rules.RESERVE_PARTS, 9999)), was_low=True)
+
+
+def test_eviction_ends_with_its_revision():
+    evicted = {"same": 1, "updated": 1, "removed": 1}
+    assert rules.current_evictions(evicted, {"same": 1, "updated": 2}) == {"same": 1}
+
+
+def test_advice_names_the_writer_and_not_the_largest_volume():
+    consumers = [volume("db", 5000), volume("rec", 100)]
+    summary, advice = rules.describe_problem(
+        "n3", "/", disk(Space(0, 9)), consumers, {"volume rec/v"}
+    )
+    assert "db/v" in summary
+    assert "volumes remove rec/v@n3" in advice
+    assert "db" not in advice
+
+
+def test_lack_of_inodes_is_blamed_on_the_most_files():
+    consumers = [volume("db", 5000), volume("rec", 1, inodes=400_000)]
+    assert "rec/v@n3" in rules.describe_problem("n3", "/", disk(Space(GIB, 0)), consumers, ())[1]
