@@ -156,9 +156,10 @@ def base_disk(suite: str) -> Disk:
 
 
 @contextmanager
-def boot(lab: Lab, suite: str, number: int) -> Iterator[Device]:
+def boot(lab: Lab, suite: str, number: int, disk: Disk | None = None) -> Iterator[Device]:
     """Boot a guest without Tutti, named ``guest1`` for number 1."""
-    with debian.machines(lab, base_disk(suite), f"guest{number}", first=number) as (machine,):
+    disk = disk or base_disk(suite)
+    with debian.machines(lab, disk, f"guest{number}", first=number) as (machine,):
         device = Device(machine, lab, suite)
         registry = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
         device.write("/etc/containers/registries.conf.d/lab.conf", registry)

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.image.content import tools
+from edge.image.content.parts import Architecture
 from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import QemuGuest
 from edge.lab import state
@@ -25,17 +26,22 @@ from tests.support.firmware import JOINS_WITHIN, SSH
 from tests.support.labs import Lab, wait
 
 SUITES = {"bookworm": "Debian 12", "trixie": "Debian 13"}
-SYSTEM = "systemd-sysv,linux-image-cloud-amd64,openssh-server,iproute2,udev,dbus"
+SYSTEM = "systemd-sysv,linux-image-cloud-{},openssh-server,iproute2,udev,dbus"
+"""The packages of every machine, given its architecture."""
 NETWORK = "[Match]\nName=e*\n[Network]\nDHCP=yes\n"
-KERNEL = "root=/dev/vda rw console=ttyS0 quiet mitigations=off tsc=reliable"
+KERNEL = "root=/dev/vda rw quiet mitigations=off tsc=reliable"
 """Both options only save time: an emulated processor has none of the flaws, and on a busy host
 the kernel would distrust the TSC and switch to a slower clock."""
+CONSOLES = {"amd64": "ttyS0", "arm64": "ttyAMA0"}
 SIZE = "4G"
 PROCESSOR = ("-cpu", "qemu64,cx16=off")
 """Vector and string instructions are slow to emulate, so the processor does not offer them.
 
 An emulated Debian 13 kernel panicked with corrupt flags right after a cmpxchg16b
 (QEMU 7.2). Debian does not need that instruction."""
+ARM_PROCESSOR = "cortex-a72"
+"""That of a Raspberry Pi 4. It has no pointer authentication, which is slow to emulate."""
+PROCESSORS = {"amd64": PROCESSOR, "arm64": ("-cpu", ARM_PROCESSOR)}
 NO_ASLR = (
     "-smbios",
     "type=11,value=io.systemd.credential:sysctl.extra=kernel.randomize_va_space=0",
@@ -75,6 +81,7 @@ class Disk:
     """A read-only base disk with a fresh Debian installation."""
 
     folder: Path
+    architecture: Architecture = "amd64"
 
     @property
     def key(self) -> Path:
@@ -85,7 +92,7 @@ class Disk:
         """Return the QEMU arguments that boot its kernel with this host name."""
         (kernel,) = self.folder.glob("root/boot/vmlinuz-*")
         (initrd,) = self.folder.glob("root/boot/initrd.img-*")
-        line = f"{KERNEL} systemd.hostname={name}"
+        line = f"{KERNEL} console={CONSOLES[self.architecture]} systemd.hostname={name}"
         return ("-kernel", str(kernel), "-initrd", str(initrd), "-append", line)
 
 
@@ -165,16 +172,18 @@ def install(folder: Path, suite: str, packages: Path, *more: str) -> Disk:
     download = DOWNLOAD.format(
         files=shlex.join(map(str, packages.glob("*_amd64.deb"))), more=shlex.join(more)
     )
-    return _bootstrap(folder, suite, SYSTEM, download)
+    return _bootstrap(Disk(folder), suite, SYSTEM.format("amd64"), download)
 
 
-def cached(suite: str, *installed: str, disabled: tuple[str, ...] = ()) -> Disk:
+def cached(
+    suite: str, *installed: str, disabled: tuple[str, ...] = (), arch: Architecture = "amd64"
+) -> Disk:
     """Return a disk with these Debian packages installed, built once in `CACHE`.
 
     The ``disabled`` units do not start at boot. The disk contains nothing of Tutti, so it stays
     valid when the code changes.
     """
-    include = ",".join((SYSTEM, *installed))
+    include = ",".join((SYSTEM.format(arch), *installed))
     script = "".join(f'chroot "$root" systemctl disable -q {unit}\n' for unit in disabled)
     digest = hashlib.sha256(f"{include}{MAKE}{script}{NETWORK}{SIZE}".encode()).hexdigest()
     folder = CACHE / f"{suite}-{digest[:12]}"
@@ -185,16 +194,16 @@ def cached(suite: str, *installed: str, disabled: tuple[str, ...] = ()) -> Disk:
             # An interrupted mmdebstrap may have left /dev or /proc mounted in there.
             subprocess.run(("rm", "-rf", "--one-file-system", folder), check=True)
             folder.mkdir()
-            _bootstrap(folder, suite, include, script)
+            _bootstrap(Disk(folder, arch), suite, include, script)
             for path in (folder / "root").iterdir():
                 if path.name != "boot" and path.is_dir() and not path.is_symlink():
                     shutil.rmtree(path)
             (folder / "complete").touch()
-    return Disk(folder)
+    return Disk(folder, arch)
 
 
-def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") -> Disk:
-    made = Disk(folder)
+def _bootstrap(made: Disk, suite: str, include: str, more_script: str = "") -> Disk:
+    folder = made.folder
     keygen = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", made.key)
     subprocess.run(keygen, check=True)
     hook = folder / "customize"
@@ -205,8 +214,9 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
     hook.chmod(0o755)
     customize = f'--customize-hook={shlex.quote(str(hook))} "$1"'
     tools.run_command(
-        *("mmdebstrap", "--variant=minbase", "--skip=cleanup/apt"),
+        *("mmdebstrap", "--variant=minbase", "--skip=cleanup/apt", f"--arch={made.architecture}"),
         *(f"--include={include}", customize, suite, folder / "root"),
+        env={"QEMU_CPU": ARM_PROCESSOR},
         timeout=BUILD_TIMEOUT,
     )
     disk = folder / "disk.img"
@@ -225,13 +235,13 @@ def machines(lab: Lab, disk: Disk, *names: str, first: int = 1) -> Iterator[tupl
     for number, name in enumerate(names, first):
         port = guests.attach_vm_to_switch(layout, number)
         hardware = VmHardware(
-            architecture="amd64",
+            architecture=disk.architecture,
             serial=name,
             mac=port.mac,
             tap=port.tap,
             memory=MEMORY,
-            accelerators=_accelerators(),
-            extra_args=(*disk.boot(name), *PROCESSOR, *NO_ASLR),
+            accelerators=_accelerators() if disk.architecture == "amd64" else ("tcg",),
+            extra_args=(*disk.boot(name), *PROCESSORS[disk.architecture], *NO_ASLR),
         )
         folder = lab.folder / f"guest-{name}"
         guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.nsenter_prefix)
