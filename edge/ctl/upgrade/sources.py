@@ -33,6 +33,8 @@ def build_systems(root: TomlTable, recipes: Path, kinds: Collection[Kind]) -> li
             continue
         if sys.platform != "linux":
             raise ConfigError(f"cannot build {system.name}: that needs a Linux machine")
+        if system.recipe.warning:
+            terminal.print_message(f"warning: {system.recipe.warning}")
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
         found.append(LocalRelease(built.release, built.files))

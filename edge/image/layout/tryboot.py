@@ -50,7 +50,8 @@ def write_boot_partition(parts: ImageParts, image: Path, table: gpt.PartitionTab
 def _hybrid_mbr_entries(table: gpt.PartitionTable) -> bytes:
     """Return the first three partitions, and the entry that makes Linux use the GPT.
 
-    A Pi 4's firmware from before 2025 can select a partition by number only in an MBR.
+    A Pi 4's firmware from before 2025 can select a partition by number only in an MBR. The
+    protective entry is last, because that firmware hangs if it is the first or the second.
     """
     entries = [(MBR_FAT32, each.start, each.size) for each in table.partitions[:3]]
     sector = gpt.SECTOR_BYTES
