@@ -514,6 +514,7 @@ class _Daemon:
             active_features=(
                 *site_dns.encode_status(self.network.dns.lan_status),
                 *self.failover.active_features(),
+                *self.upgrades.boot_features,
             ),
             upgrade=self.upgrades.status,
         )

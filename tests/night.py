@@ -275,11 +275,15 @@ PARTS = {
     "image-rollback": Part(
         28,
         "systems that crash, hang or cannot start containers",
-        firmware_without("upgrade_rollbacks", "network", "healthy"),
+        firmware_without("upgrade_rollbacks", "network", "nftables", "healthy"),
     ),
     "image-offline": Part(
         25, "a system that loses the network", firmware_with("upgrade_rollbacks", "network")
     ),
+    "image-nftables": Part(
+        20, "a system whose nft fails", firmware_with("upgrade_rollbacks", "nftables")
+    ),
+    "image-u-boot": Part(20, "a rollback and an upgrade under U-Boot", firmware("u_boot")),
     "image-abort": Part(
         20, "a healthy system, and its abort", firmware_with("upgrade_rollbacks", "healthy")
     ),
@@ -287,6 +291,9 @@ PARTS = {
     "image-devices": Part(30, "faults on booted images", firmware("image")),
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards")),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",)),
+    "arm64-package": Part(
+        30, "the arm64 package, emulated", ("_emulation", *firmware("arm64_package"))
+    ),
     "image-pi": Part(
         30, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi"))
     ),

@@ -42,7 +42,7 @@ class VmHardware:
     the host is 10.0.2.2. ``memory`` is in MiB, and ``disk_size`` in qemu-img's
     notation. The first of ``accelerators`` that works is used; "tcg" works everywhere.
     ``clock`` is the time at power-on, as for ``-rtc base=``. ``extra_args`` are passed
-    to QEMU.
+    to QEMU. ``bios`` is firmware for an i440FX PC, such as U-Boot, to start instead of EDK2.
     """
 
     architecture: str
@@ -54,6 +54,7 @@ class VmHardware:
     accelerators: tuple[str, ...] = ("tcg",)
     clock: str = "utc"
     extra_args: tuple[str, ...] = ()
+    bios: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +76,7 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
     """
     arch = hardware.architecture
     tap = f"tap,id=lan,ifname={hardware.tap},script=no,downscript=no"
+    edk2 = (*_flash(UEFI_CODE_FILES[arch], "on"), *_flash(state.variables, "off"))
     return [
         *("setpriv", "--pdeathsig", "KILL", *prefix),
         QEMU_PROGRAMS[arch],
@@ -82,8 +84,7 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
         *(word for each in hardware.accelerators for word in ("-accel", each)),
         *("-rtc", f"base={hardware.clock}"),
         *("-smp", "1", "-m", str(hardware.memory), "-display", "none", "-nodefaults"),
-        *_flash(UEFI_CODE_FILES[arch], "on"),
-        *_flash(state.variables, "off"),
+        *(("-machine", "pc", "-bios", hardware.bios) if hardware.bios else edk2),
         *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
         *("-netdev", tap if hardware.tap else "user,id=lan"),
         *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, field
 
 from edge.documents.upgrades import UpgradeStatus
+from node.upgrade import boot_counter
 from node.upgrade.context import UpgradeContext
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ class UpgradeActivator(Struct):
 
     context: UpgradeContext
     started_at: float
+    boot_features: tuple[str, ...] = field(default_factory=boot_counter.detect_features)
     _service: "UpgradeService | None" = None
     _status: UpgradeStatus | None = None
     _started: asyncio.Event = field(default_factory=asyncio.Event)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from edge.upgrades.releases import LOADER_COUNTS_FEATURE
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Record
@@ -24,6 +25,7 @@ FAULTS = {
     "crash": ({"/opt/tutti/bin/edge-node": FAIL}, DEADLINE, "crashed"),
     "containers": ({"/usr/bin/crun": FAIL}, DEADLINE, "store|Podman|container"),
     "network": ({"/etc/systemd/system/systemd-networkd.service": ""}, DEADLINE, "the hub"),
+    "nftables": ({"/usr/sbin/nft": "#!/bin/sh\nexit 127\n"}, DEADLINE, "nft"),
     "hang": ({"/usr/lib/systemd/systemd": "#!/bin/sh\nexec sleep infinity\n"}, 10, "hung"),
 }
 """The files that break a system, the trial's deadline, and a pattern for the reported cause."""
@@ -75,6 +77,7 @@ def test_broken_system_rolls_back(
     device.wait_until_serving()
     if fault != "hang":  # that system never had a journal
         assert "rolling back" in device.run("cat /var/lib/tutti-upgrade/failure.log")
+    assert LOADER_COUNTS_FEATURE in device.features()
     progress = device.progress()
     assert [wave["devices"] for wave in progress["waves"]] == [1, 1]
     assert progress["wave"] == 0

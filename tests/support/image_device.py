@@ -103,6 +103,11 @@ class ImageDevice:
         )
         assert done.returncode == ExitCode.TIMED_OUT
 
+    def features(self) -> list[str]:
+        """Return the features that the device reports, as soon as it is ready."""
+        (row,) = wait(lambda: firmware.members(self.lab), "the device", within=UPGRADE_TIMEOUT)
+        return self.lab.rows("describe", "node", row["name"])["node"]["features"]
+
     def progress(self) -> Any:
         """Return the output of `edgectl upgrade status`."""
         return self.lab.rows("upgrade", "status")
@@ -152,7 +157,7 @@ def plug_in(lab: Lab, image: Path, key: Path, folder: Path | None = None) -> Ima
 
 @contextmanager
 def enrolled(
-    folder: Path, variants: Variants, release: BuiltRelease, neighbours: int = 0
+    folder: Path, variants: Variants, release: BuiltRelease, neighbours: int = 0, bios: str = ""
 ) -> Iterator[ImageDevice]:
     """Yield a device that runs ``release`` and has joined a new lab.
 
@@ -161,6 +166,7 @@ def enrolled(
     devices = ("--site", f"{firmware.SITE}:{neighbours}") if neighbours else ("--nodes", "1")
     with labs.lab(folder, *devices) as lab:
         device = plug_in(lab, write_card(lab, variants, release), variants.key)
+        device.machine.guest.hardware = replace(device.machine.guest.hardware, bios=bios)
         device.machine.start()
         try:
             wait(

@@ -65,6 +65,8 @@ class Variants:
     system: System
     base: Path
     folder: Path
+    cmdline: str = ""
+    """Extra kernel options for all variants."""
 
     @property
     def key(self) -> Path:
@@ -95,10 +97,10 @@ class Variants:
     def parts(self, folder: Path, cmdline: str = "") -> ImageParts:
         """Return the files of the variant in ``folder``, to assemble a card from."""
         parts = debian.image_parts(self.system.recipe, folder)
-        return replace(parts, options=f"{parts.options} {KERNEL_OPTIONS} {cmdline}")
+        return replace(parts, options=f"{parts.options} {KERNEL_OPTIONS} {self.cmdline} {cmdline}")
 
 
-def prepare(folder: Path) -> Variants:
+def prepare(folder: Path, cmdline: str = "") -> Variants:
     """Put the current source code into a copy of the cached system, in the new ``folder``."""
     spec = recipe.read_image_recipe(ROOT / "firmware-images", RECIPE)
     base = _cached_base(spec)
@@ -116,7 +118,7 @@ def prepare(folder: Path) -> Variants:
     drivers = (path for path in modules.glob("kernel/drivers/*") if path.name not in USED_DRIVERS)
     tools.run_command("rm", "-rf", *drivers, *(path for each in UNUSED for path in tree.glob(each)))
     tools.run_command("chroot", tree, "depmod", modules.name)
-    return Variants(system, base, folder)
+    return Variants(system, base, folder, cmdline)
 
 
 def _cached_base(spec: recipe.ImageRecipe) -> Path:

@@ -65,6 +65,9 @@ def bridge_fleet(
     if devices:
         terminal.print_message(f"  deploys {options.image} with root access to the hosts")
         terminal.print_message("  each device with an image reboots now; windows do not apply")
+    if system.recipe.architecture == "arm64":
+        for line in plan.format_limited_rollback({each.name: "possible" for each in devices}):
+            terminal.print_message(line)
     if devices and not options.is_dry_run:
         confirm("Start?", is_yes=options.is_yes)
         with progress_bar.show_progress(system.name) as report:

@@ -20,6 +20,10 @@ from edge.upgrades.releases import PACKAGE_SYSTEM, version_key
 ARCHITECTURES = ("amd64", "arm64")
 SLOW_RESTART = 30.0
 """Seconds that edge-node may need for a restart on a slow or busy device."""
+LIMITED_ROLLBACK_CAUSES = {
+    "detected": "the firmware cannot count boot attempts",
+    "possible": "if the firmware is U-Boot before 2025.07, it cannot count boot attempts",
+}
 Kind = tuple[str, str]
 """A system and an architecture. An upgrade has at most one release for each."""
 
@@ -64,6 +68,8 @@ class UpgradePlan(Struct, frozen=True, kw_only=True):
     impacts: tuple[Impact, ...] = ()
     short_leases: tuple[str, ...] = ()
     """``strict`` replicas whose lease may expire while edge-node restarts."""
+    limited_rollback: Mapping[str, str] = {}
+    """Device that cannot roll back a failure before the initrd → ``detected`` or ``possible``."""
     left_out: Mapping[str, str] = {}
     """Device → why it cannot take this upgrade."""
     offline: tuple[str, ...] = ()
@@ -103,6 +109,19 @@ def devices_to_change(release: Release, nodes: Iterable[NodeRow]) -> list[NodeRo
     release_id = releases.release_id(release)
     others = (each for each in nodes if each.upgrade and each.upgrade.release != release_id)
     return [each for each in others if not left_out_reason(each, [release])]
+
+
+def find_limited_rollbacks(
+    offered: Iterable[Release], nodes: Sequence[NodeRow]
+) -> Iterator[tuple[str, str]]:
+    """Yield the items of `UpgradePlan.limited_rollback`."""
+    for release in (each for each in offered if each.options.get("boot") == "systemd-boot"):
+        may_have_u_boot = release.architecture == "arm64"
+        for node in devices_to_change(release, nodes):
+            if releases.INITRD_COUNTS_FEATURE in node.features:
+                yield node.name, "detected"
+            elif may_have_u_boot and releases.LOADER_COUNTS_FEATURE not in node.features:
+                yield node.name, "possible"  # Tutti 0.3.0 reports neither feature
 
 
 def check_hub_version(hub: HubWord, offered: Iterable[Release]) -> None:
@@ -213,7 +232,20 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         lines.append(f'warning: {risk}; set lease = "{SLOW_RESTART:g}s" to avoid that')
     offline = join_truncated(plan.offline)
     lines += [f"  offline, will upgrade later: {offline}"] if offline else []
-    return [*lines, *format_left_out(plan.left_out)]
+    return [
+        *lines,
+        *format_limited_rollback(plan.limited_rollback),
+        *format_left_out(plan.left_out),
+    ]
+
+
+def format_limited_rollback(devices: Mapping[str, str]) -> Iterator[str]:
+    """Yield the warnings for `UpgradePlan.limited_rollback`."""
+    risk = "a system that fails before its initrd finds the disk will not roll back"
+    advice = "try the release first on a device that somebody can reach"
+    for certainty, cause in LIMITED_ROLLBACK_CAUSES.items():
+        if names := join_truncated(sorted(k for k, v in devices.items() if v == certainty)):
+            yield f"warning: {names}: {cause}, so {risk}; {advice}"
 
 
 def format_left_out(reasons: Mapping[str, str]) -> list[str]:

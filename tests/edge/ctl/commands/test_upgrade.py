@@ -51,9 +51,9 @@ class Operator:
         deb = write_deb(self.folder / "node.deb", code, **fields)
         return self.run("upgrade", "--package", deb, "--timeout", "1ms", *words)
 
-    def report(self, name, **status):
+    def report(self, name, *extra, **status):
         async def deliver():
-            features = schemas.encode_capabilities(11, "0.2.9", [FEATURE] if status else [])
+            features = schemas.encode_capabilities(11, "0.2.9", [FEATURE, *extra] if status else [])
             kind = {"system": "package", "architecture": "amd64"}
             upgrade = UpgradeStatus(**{**kind, **status}) if status else None
             seq = next(self.sequence)
@@ -334,3 +334,28 @@ def test_an_image_is_a_delta_against_the_card_and_skips_a_small_slot(operator, m
     assert operator.run("upgrade", file, "--timeout", "1ms") == 7
     assert operator.hub.operator().query(images=[card_id]).images == (card_id,)
     assert operator.signed.skipped == ("n2",)
+
+
+@pytest.mark.parametrize(
+    ("architecture", "boot", "features", "expected"),
+    [
+        ("amd64", "systemd-boot", ["boot-counter/initrd"], {"n1": "detected"}),
+        ("arm64", "systemd-boot", [], {"n1": "possible"}),
+        ("arm64", "systemd-boot", ["boot-counter/loader"], {}),
+        ("amd64", "systemd-boot", [], {}),
+        ("arm64", "tryboot", [], {}),
+    ],
+)
+def test_the_plan_warns_of_firmware_that_cannot_count_boot_attempts(
+    operator, monkeypatch, *, architecture, boot, features, expected
+):
+    built = image(operator.folder, b"new", boot=boot)
+    new = LocalRelease(replace(built.release, architecture=architecture), built.files)
+    monkeypatch.setattr(images, "build_release", lambda *_: new)
+    operator.report("n1", *features, system="shop", architecture=architecture)
+    file = operator.folder / "upgrade.toml"
+    file.write_text(f'[system.shop]\nrecipe = "debian-{architecture}"\n')
+    assert operator.run("upgrade", file, "--dry-run") == 0
+    assert ("initrd" in operator.out + operator.err) == bool(expected)
+    assert operator.run("upgrade", file, "--dry-run", "-o", "json") == 0
+    assert json.loads(operator.out).get("limited_rollback", {}) == expected
