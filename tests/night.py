@@ -113,8 +113,8 @@ PARTS = {
     "compose": Part(10, "the same Compose files under Docker Compose and Tutti", ("compose",)),
     "stacks": Part(
         5,
-        "init programs in Compose services, and Swarm stack files",
-        integration("compose_privileges swarm_stack"),
+        "init programs in Compose services, Swarm stack files, and revisions of earlier releases",
+        integration("compose_privileges compose_readings swarm_stack"),
     ),
     "cdi": Part(5, "GPUs, with made-up CDI specs", integration("cdi")),
     "builds": Part(

@@ -4,6 +4,7 @@ import os
 import sys
 import time
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 
 import msgspec
@@ -14,7 +15,7 @@ from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.workers import Send
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests, rotation_watch, submission
+from edge.ctl.deploy import deployed_reading, manifests, rotation_watch, submission
 from edge.ctl.deploy.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home.keys import OperatorKey
@@ -68,7 +69,11 @@ class Retry(msgspec.Struct, frozen=True):
 
 def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> None:
     """Build, deploy and wait for the rollout. ``is_confirmed`` skips the question."""
-    parsed, compose = load_project(options, send)
+    try:
+        parsed, compose = load_project(options, send)
+    except TemporaryError as error:
+        send(Retry(str(error)))
+        return
     with _open(options) as fleet:
         try:
             draft = manifests.prepare_from_manifest(
@@ -130,6 +135,11 @@ def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> 
         time.sleep(LOG_RETRY_DELAY)
 
 
+def _fetch_reading(options: WatchOptions, name: str) -> str:
+    with _open(options) as fleet:
+        return deployed_reading.make_lookup(fleet)(name)
+
+
 def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:
     """Load what a plain deploy would load now, and report the files to watch."""
     read: set[Path] = set()
@@ -140,6 +150,8 @@ def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOp
             project = manifests.ProjectFolder("", on_read=read.add)
             name, compose, _ = discovery.discover(str(file), compose, project)
             file = Path(name)
+        lookup = cache(partial(_fetch_reading, options))
+        compose = msgspec.structs.replace(compose, deployed_reading=lookup)
         parsed = manifests.load_manifest(file, compose, read.add)
         if file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder  # rarely needed

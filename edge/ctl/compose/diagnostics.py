@@ -3,7 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge import text_utils
-from edge.ctl.compose.models import IgnoredKey, Notice, Translation, VolumeMapping
+from edge.ctl.compose.models import (
+    IgnoredKey,
+    Notice,
+    ReadingDifference,
+    Translation,
+    VolumeMapping,
+)
 from edge.errors import ManifestError
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
@@ -52,6 +58,15 @@ def format_notices(outcomes: Iterable[tuple[str, Translation]]) -> tuple[str, ..
     for (key, why), names in ignored.items():
         lines += [f"ignored: {key} ({text_utils.join_truncated(names)}): {why}"] if why else []
     return tuple(lines)
+
+
+def format_reading_differences(outcomes: Iterable[tuple[str, Translation]]) -> tuple[str, ...]:
+    """Return each distinct difference, with the workloads that it affects."""
+    names: dict[str, dict[str, None]] = {}
+    for name, item in outcomes:
+        if isinstance(item, ReadingDifference):
+            names.setdefault(item.text, {})[name] = None
+    return tuple(f"{text} ({text_utils.join_truncated(each)})" for text, each in names.items())
 
 
 def _format_notice(file: str, line: int, text: str) -> str:

@@ -155,6 +155,8 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         workloads=drafts,
         section=SERVICES_KEY,
         swarm=result.swarm,
+        reading=result.reading,
+        reading_differences=result.reading_differences,
         given=given,
         optional_secrets=optional,
     )

@@ -10,8 +10,10 @@ from typing import Protocol, Self
 
 import msgspec
 
+from edge.ctl.compose import readings
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.secret_rules import SecretRules
+from edge.ctl.compose.selection import ReadingLookup
 from edge.ctl.compose.sources import SourceFiles
 from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
@@ -109,7 +111,21 @@ class VolumeMapping(msgspec.Struct, frozen=True):
     at: YamlCursor
 
 
-Translation = ManifestField | IgnoredKey | Notice | SecretSource | InlineConfig | VolumeMapping
+class ReadingDifference(msgspec.Struct, frozen=True):
+    """What Tutti 0.2.0 does with a setting that later releases read differently."""
+
+    text: str
+
+
+Translation = (
+    ReadingDifference
+    | ManifestField
+    | IgnoredKey
+    | Notice
+    | SecretSource
+    | InlineConfig
+    | VolumeMapping
+)
 
 
 class ServiceDependency(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,6 +133,7 @@ class ServiceDependency(msgspec.Struct, frozen=True, kw_only=True):
 
     condition: str
     is_required: bool = True
+    is_link: bool = False
     at: YamlCursor
 
 
@@ -158,6 +175,15 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     files: ProjectFiles
     sources: SourceFiles
     secret_rules: SecretRules = SecretRules()
+    reading: str = ""
+    """The reading that the file chooses, or ""."""
+    deployed_reading: ReadingLookup | None = None
+
+    def is_legacy(self) -> bool:
+        """Return whether to read the file as 0.2.0 did. This may query the hub, so test it last."""
+        if self.reading or self.deployed_reading is None:
+            return self.reading == readings.LEGACY
+        return self.deployed_reading(str(self.extension.get("name", self.name))) == readings.LEGACY
 
     def is_awaited(self, name: str, condition: str) -> bool:
         """Return whether any service depends on the named one with this condition."""

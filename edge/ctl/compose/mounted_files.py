@@ -11,14 +11,17 @@ from contextlib import suppress
 import msgspec
 
 from edge import folders
+from edge.ctl.compose import readings
 from edge.ctl.compose.models import (
     ComposeProject,
     FolderMount,
     InlineConfig,
     ManifestField,
     Notice,
+    ReadingDifference,
     Translation,
 )
+from edge.ctl.compose.service import local_paths
 from edge.envelope import PAYLOAD_MAX
 from edge.manifest.config_files import MAX_FILE_COUNT
 from edge.model import FILE_MAX, FILES_MAX
@@ -99,6 +102,8 @@ def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator
         e.path: e.value for e in own if isinstance(e, ManifestField) and e.path[0] == "secrets"
     }
     targets = [*secrets.values(), *(path[-1] for path in paths if path[0] in {"files", "mounts"})]
+    legacy = _legacy_files(own, project)
+    targets = [each for each in targets if each not in legacy]
     size = count = 0
     for each in own:
         if not isinstance(each, ManifestField):
@@ -106,18 +111,63 @@ def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator
             continue
         is_own = "x-edge" in each.at.path
         if each.path[0] == "permissions" and not is_own and each.path[1] not in targets:
-            continue  # a later entry has replaced its secret
+            continue  # a later entry has replaced its secret, or `files` has no permissions
         file = None if is_own else read_file(each, own, project)
         field = each
         if file is not None:
             fits = size + len(file.content) <= FILES_MAX and count < MAX_FILE_COUNT
-            if fits and _is_plain_text(file) and ("permissions", each.path[1]) not in paths:
+            is_plain = _is_plain_text(file) and ("permissions", each.path[1]) not in paths
+            if each.path[1] in legacy or (fits and is_plain):
                 size, count = size + len(file.content), count + 1
             else:
                 field = ManifestField(("mounts", each.path[1]), each.value, each.at)
         yield field
         if field.path[0] == "mounts" and ("reload",) in paths:
             yield Notice(f"{field.value} is not reloaded: a change replaces the container", each.at)
+
+
+def is_template(file: FolderEntry) -> bool:
+    """Return whether Tutti 0.2.0 substituted device labels in a mounted file."""
+    return len(file.text) <= FILE_MAX and LABEL_PLACEHOLDER_PATTERN.search(file.text) is not None
+
+
+def template_notices(own: Sequence[Translation], project: ComposeProject) -> Iterator[Translation]:
+    """Yield a warning for each mount whose ``@{label}`` stays as it is, unlike in 0.2.0."""
+    for field in (e for e in own if isinstance(e, ManifestField) and "x-edge" not in e.at.path):
+        is_folder = isinstance(field, FolderMount)
+        if not any(map(is_template, _mounted_entries(field, own, project))):
+            continue
+        problem = f"warning: @{{…}} in {field.value} is not replaced with a device's label"
+        if is_folder and project.is_legacy():
+            advice = "the folder is too large or has binary files, so mount the template by itself"
+            yield Notice(f"{problem}: {advice}", field.at)
+        elif not isinstance(field, FolderMount) or local_paths.is_small_text(field.folder):
+            yield ReadingDifference("@{label} is replaced in mounted files")
+            if not (project.reading or project.is_legacy()):
+                advice = f"for that, {readings.format_setting(readings.LEGACY)}"
+                yield Notice(f"{problem}; {advice}", field.at)
+
+
+def _mounted_entries(
+    field: ManifestField, own: Sequence[Translation], project: ComposeProject
+) -> Sequence[FolderEntry]:
+    if isinstance(field, FolderMount):
+        return field.folder.entries
+    file = read_file(field, own, project)
+    return () if file is None else (file,)
+
+
+def _legacy_files(own: Sequence[Translation], project: ComposeProject) -> set[str | int]:
+    """Return the targets that must stay in `files` to be templates or reloaded, as in 0.2.0."""
+    fields = [each for each in own if isinstance(each, ManifestField)]
+    is_reloaded = any(each.path == ("reload",) for each in fields)
+    targets = set()
+    for field in fields:
+        file = read_file(field, own, project)
+        is_text = file is not None and not file.data and len(file.content) <= FILE_MAX
+        if file and is_text and (is_reloaded or is_template(file)) and project.is_legacy():
+            targets.add(field.path[1])
+    return targets
 
 
 def _is_plain_text(file: FolderEntry) -> bool:

@@ -11,6 +11,7 @@ from edge.ctl.compose import (
     loading,
     mistakes,
     mounted_files,
+    readings,
     references,
     replication,
     sealing,
@@ -56,7 +57,7 @@ from edge.manifest.swarm import SwarmPlacement
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 TUTTI_EXTENSION_KEY = "x-edge"
-CONVERTER_KEYS = (secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
+CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
 """The keys of the top-level ``x-edge`` that control the conversion, and are no manifest keys."""
 KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
@@ -93,6 +94,9 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     secret_rules: SecretRules = SecretRules()
     variables: Mapping[str, str] = {}
     """The project's variables, from which build secrets may come."""
+    reading: str = ""
+    """The reading that the file chooses, or ""."""
+    reading_differences: tuple[str, ...] = ()
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -124,7 +128,8 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         override_files=tuple(request.options.more_files),
         prefers_build=request.options.prefers_build,
         has_unselected_services=len(services) < len(references.declared_services(top.node)),
-        is_swarm=stack_files.is_stack_file(top, services),
+        reading=_chosen_reading(top),
+        deployed_reading=request.options.deployed_reading,
         node=request.options.node,
         extension=_top_level_extension(top),
         variables=loaded.variables,
@@ -132,8 +137,13 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         sources=loaded.sources,
         secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
     )
+    is_stack_file = stack_files.is_stack_file(top, services)
+    project = msgspec.structs.replace(project, is_swarm=is_stack_file and not project.is_legacy())
     result = _convert_services(project, loaded)
+    differences = (stack.LEGACY_BEHAVIOUR,) if is_stack_file else ()
     notices = (*loaded.sources.notices, *result.notices)
+    if is_stack_file and not (project.is_swarm or project.reading):
+        notices += (stack.LEGACY_NOTICE,)
     if not request.options.is_discovered:
         notices += (*diagnostics.ignored_variable_notices(loaded.variables),)
     return msgspec.structs.replace(
@@ -142,7 +152,16 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         writable_folders=project.writable_folders,
         secret_rules=project.secret_rules,
         variables=project.variables,
+        reading=project.reading,
+        reading_differences=(*differences, *result.reading_differences),
     )
+
+
+def _chosen_reading(top: YamlCursor) -> str:
+    at = top.get(TUTTI_EXTENSION_KEY, readings.KEY)
+    if at is not None and at.text() not in {readings.LEGACY, readings.CURRENT}:
+        raise at.invalid_value_error(f"write {readings.LEGACY} or {readings.CURRENT}")
+    return "" if at is None else at.text()
 
 
 def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
@@ -198,6 +217,8 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
         outcomes[project.workloads[name]] += mistakes.find_mistakes(top, at)
         problems += errors
+    for own in outcomes.values():
+        own += [*mounted_files.template_notices(own, project)]
     outcomes = ports.assign_host_ports(outcomes, project.name)
     outcomes = passwords.disambiguate_secret_names(outcomes)
     outcomes = mounted_files.fit_folders(outcomes, project)
@@ -238,6 +259,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         swarm=swarm.placements,
         notices=tuple(notices),
         secrets=tuple(secrets),
+        reading_differences=diagnostics.format_reading_differences(tagged),
         files=_inline_files([item for _, item in tagged]),
     )
 

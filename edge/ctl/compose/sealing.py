@@ -31,6 +31,7 @@ from edge.manifest import workloads
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
+from edge.placement.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.secret_files import WORLD_READABLE_PREFIX
 from edge.text_utils import join_truncated
 
@@ -284,7 +285,8 @@ def _seal_or_warn(
         entry.content and entry.content.is_executable
     ):  # first, so that a config's own mode replaces it
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
-    obstacle = _obstacle(entry, outcomes) or _new_rejection(entry, outcomes, sealed, project)
+    obstacle = _obstacle(entry, outcomes) or _template_obstacle(entry, outcomes, project)
+    obstacle = obstacle or _new_rejection(entry, outcomes, sealed, project)
     if is_listed and obstacle:
         raise at.error(f"cannot encrypt {entry.file or entry.target}: {obstacle}")
     if is_listed:
@@ -327,6 +329,15 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     paths = {each.path for each in _fields(outcomes)}
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; combine several secrets in one file"
+    return ""
+
+
+def _template_obstacle(
+    entry: PlaintextEntry, outcomes: Sequence[Translation], project: ComposeProject
+) -> str:
+    is_single_file = entry.is_file and any(each is entry.field for each in outcomes)
+    if is_single_file and LABEL_PLACEHOLDER_PATTERN.search(entry.text) and project.is_legacy():
+        return "@{label} is not replaced in a secret; move the credential to another file"
     return ""
 
 

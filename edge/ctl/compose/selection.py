@@ -1,6 +1,11 @@
 """Command-line options that select Compose files, services and their target device."""
 
+from collections.abc import Callable
+
 import msgspec
+
+ReadingLookup = Callable[[str], str]
+"""Returns the reading (`edge.ctl.compose.readings`) of the deployment with a given name."""
 
 
 class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +39,8 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether to treat files outside that folder as unreadable, as 0.2.0 did."""
     skips_empty_profiles: bool = False
     """Whether ``profiles: []`` disables a service, as it did in 0.2.0."""
+    deployed_reading: ReadingLookup | None = None
+    """None reads the file as for a new deployment."""
 
     def for_folder(self) -> "ComposeOptions":
         """Return only the build options, which also apply to a folder of manifests."""

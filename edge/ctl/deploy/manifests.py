@@ -17,9 +17,11 @@ from msgspec.structs import replace
 from edge import envelope, folders, manifest, trust
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images, origins
+from edge.ctl.compose import readings
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
     compose_fitting,
+    deployed_reading,
     downgrade,
     host_labels,
     images,
@@ -244,6 +246,7 @@ def prepare_from_file(
     is_yes: bool = False,
 ) -> PreparedDeploy:
     """Load a manifest, resolve its images to digests, and preview the deploy."""
+    options = replace(options, deployed_reading=deployed_reading.make_lookup(opened))
     parsed = load_manifest(file, options)
     return prepare_from_manifest(opened, parsed, options, is_dry=is_dry, is_yes=is_yes)
 
@@ -306,6 +309,7 @@ def prepare_from_request(
     else:
         request = _downgrade_for_old_machines(opened, request, rows)
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    request, reading_notes = _with_reading(opened, request)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     if not is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
@@ -323,10 +327,20 @@ def prepare_from_request(
     plan = replace(_with_undeliverable(draft, rows.nodes), warnings=(*undecided, *warnings))
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
+        plan = replace(plan, notes=(*plan.notes, *reading_notes))
     plan = seed_plan.add_seed_notes(
         plan, draft.impact_input, request.local_folders, changed_secrets
     )
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
+
+
+def _with_reading(opened: Fleet, request: DeployRequest) -> tuple[DeployRequest, tuple[str, ...]]:
+    """Return a Compose request whose reading the next deploy recognises, and notes about it."""
+    if not request.is_compose:
+        return request, ()
+    reading = request.reading or deployed_reading.fetched_reading(opened, request.name)
+    notes = () if request.reading else readings.format_notes(reading, request.reading_differences)
+    return replace(request, workloads=readings.with_reading(request.workloads, reading)), notes
 
 
 def _keep_releases_and_scope(
@@ -386,6 +400,8 @@ def build_request(
         local_folders=parsed.local_folders,
         project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder
         swarm=parsed.swarm,
+        reading=parsed.reading,
+        reading_differences=parsed.reading_differences,
         is_compose=parsed.section != "workload",
     )
 

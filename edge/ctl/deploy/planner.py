@@ -90,6 +90,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the request comes from a Compose file, which assumes a single machine."""
     swarm: Mapping[str, SwarmPlacement] = {}
     """Workload name → its placement settings that come from a Swarm stack file."""
+    reading: str = ""
+    """The release whose behaviour a Compose file chooses; "" keeps that of the deployment."""
+    reading_differences: tuple[str, ...] = ()
+    """What Tutti 0.2.0 does differently with the Compose file."""
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
     origins: Mapping[str, ImageOrigin] = {}

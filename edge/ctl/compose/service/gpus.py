@@ -2,8 +2,15 @@
 
 from collections.abc import Iterator
 
+from edge.ctl.compose import readings
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    ManifestField,
+    Notice,
+    ReadingDifference,
+    Translation,
+)
 from edge.ctl.compose.service import environment, keys
 from edge.placement import cdi
 
@@ -22,9 +29,18 @@ def translate_gpus(service: ComposeService) -> Iterator[Translation]:
     gpus, runtime = service.get("gpus"), service.get("runtime")
     reserved = service.get("deploy", "resources", "reservations", "devices")
     requests = [*(gpus.as_list() if gpus else ()), *(reserved.items() if reserved else ())]
+    is_nvidia = runtime and runtime.is_scalar and runtime.text().lower() == "nvidia"
+    if not (requests or is_nvidia):
+        return
+    yield ReadingDifference("GPU requests are ignored")
+    if service.project.is_legacy():
+        problem = f"the GPU request is ignored, as in Tutti {readings.LEGACY}"
+        advice = f"to apply it, {readings.format_setting(readings.CURRENT)}"
+        yield Notice(f"warning: {problem}; {advice}", gpus or reserved or runtime or service.at)
+        return
     for request in requests:
         yield from _translate_request(request)
-    if not requests and runtime and runtime.is_scalar and runtime.text().lower() == "nvidia":
+    if runtime and not requests:
         yield from _visible_devices(service, runtime)
 
 

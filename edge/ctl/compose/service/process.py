@@ -130,7 +130,9 @@ def _is_needed(service: ComposeService) -> bool:
     project = service.project
     lists = filter(None, (at.get("x-edge", "needs") for at in project.services.values()))
     needs = (each.text().removesuffix(":optional") for at in lists for each in at.as_list())
-    return service.workload in needs
+    dependencies = filter(None, (each.get(service.name) for each in project.dependencies.values()))
+    has_dependant = any(not each.is_link for each in dependencies)
+    return service.workload in needs or (has_dependant and project.is_legacy())
 
 
 def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:

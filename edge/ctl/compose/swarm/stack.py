@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from edge.ctl.compose import readings
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeProject, Notice
 from edge.ctl.compose.selection import NODE_LABEL
@@ -19,6 +20,13 @@ from edge.manifest.swarm import SwarmPlacement
 
 Table = dict[str, Any]
 EXTENSION = "x-edge"
+LEGACY_BEHAVIOUR = (
+    "it is no Swarm stack file, so Swarm's placement, failover and ports do not apply"
+)
+LEGACY_NOTICE = (
+    f"ignored: Swarm's keys, as in Tutti {readings.LEGACY}; to apply them, "
+    f"{readings.format_setting(readings.CURRENT)}"
+)
 INDEPENDENT_NOTICE = (
     "this is a Swarm stack file, so its services are scheduled independently, those without a"
     " volume fail over, and depends_on is ignored; add `x-edge: { together: true }` at the top"
@@ -67,7 +75,8 @@ def translate_stack(
         for name, at in cursors.items()
     }
     for service in services.values():
-        _apply_job_mode(service)
+        if project.is_swarm or text_at(service.deploy("mode")) not in JOB_MODES:
+            _apply_job_mode(service)
     head: Table = {}
     placements: dict[str, SwarmPlacement] = {}
     notices: list[tuple[str, Notice]] = []
