@@ -137,7 +137,7 @@ def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> 
 
 def _fetch_reading(options: WatchOptions, name: str) -> str:
     with _open(options) as fleet:
-        return deployed_reading.make_lookup(fleet)(name)
+        return deployed_reading.fetch_reading(fleet, name)
 
 
 def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:

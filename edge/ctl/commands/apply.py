@@ -1,6 +1,8 @@
 """`edgectl apply`, `pin` and `show`: deploy a folder, pin image digests, print a manifest."""
 
 import shlex
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 
 import click
@@ -11,7 +13,14 @@ from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import data_warnings, evictions, local_folders, overrides, submission
+from edge.ctl.deploy import (
+    data_warnings,
+    deployed_reading,
+    evictions,
+    local_folders,
+    overrides,
+    submission,
+)
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
@@ -62,12 +71,17 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     this folder earlier and whose manifests are gone. An image is built only if images.lock does not
     pin it yet, or with --build, --no-cache or --pull.
     """
-    manifest_folder = read_manifest_folder(folder, compose)
-    for warning in manifest_folder.warnings:
-        terminal.print_message(warning)
-    with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
+    with errors_exit_as_failure(exit_code=exit_code), ExitStack() as stack:
+        # The fleet is opened at its first use, so that an invalid folder is reported without one.
+        get_fleet = cache(lambda: stack.enter_context(open_fleet(opts.context)))
+        lookup = cache(lambda name: deployed_reading.fetch_reading(get_fleet(), name))
+        manifest_folder = read_manifest_folder(folder, replace(compose, deployed_reading=lookup))
+        for warning in manifest_folder.warnings:
+            terminal.print_message(warning)
+        fleet = get_fleet()
         fleet.requested_scope = scope
-        fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
+        if not lookup.cache_info().currsize:  # a prefetch opens a new connection
+            fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(
             fleet, manifest_folder, is_pruned=prune, is_yes=yes, is_as_written=as_written
         )

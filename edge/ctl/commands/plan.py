@@ -105,7 +105,9 @@ def _plan_drafts(
     fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
+        from edge.ctl.deploy import deployed_reading
 
+        compose = deployed_reading.with_lookup(fleet, compose)
         manifest_folder = folder.read_manifest_folder(file, compose)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)

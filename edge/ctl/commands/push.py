@@ -7,7 +7,7 @@ import click
 from edge.ctl.apply import fleet_file, folder
 from edge.ctl.build import hub_images
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import default_file, images, manifests
+from edge.ctl.deploy import default_file, deployed_reading, images, manifests
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
@@ -41,6 +41,7 @@ def push(
         return
     file, compose = default_file.choose(file, compose)
     with open_fleet(opts.context) as fleet:
+        compose = deployed_reading.with_lookup(fleet, compose)
         if file.is_dir():
             content = folder.read_manifest_folder(file, compose)
             fleet_file.check_target_fleet(content.fleet, fleet.context.fleet, file=content.path)

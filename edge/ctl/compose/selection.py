@@ -43,11 +43,12 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """None reads the file as for a new deployment."""
 
     def for_folder(self) -> "ComposeOptions":
-        """Return only the build options, which also apply to a folder of manifests."""
+        """Return only the options that also apply to a folder of manifests."""
         return ComposeOptions(
             prefers_build=self.prefers_build,
             no_cache=self.no_cache,
             pull=self.pull,
+            deployed_reading=self.deployed_reading,
             allows_outside_builds=self.allows_outside_builds,
         )
 

@@ -1,25 +1,27 @@
 """Looks up the reading (`edge.ctl.compose.readings`) that a deployment was deployed with."""
 
-from functools import cache
+from functools import cache, partial
+
+from msgspec.structs import replace
 
 from edge.ctl.compose import readings
-from edge.ctl.compose.selection import ReadingLookup
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet
 
 
-def make_lookup(opened: Fleet) -> ReadingLookup:
-    """Return a function that fetches a deployment once, and returns its reading."""
-
-    @cache
-    def fetch_reading(name: str) -> str:
-        opened.sync_trust()
-        opened.fetch(f"deployment/{name}")
-        return fetched_reading(opened, name)
-
-    return fetch_reading
+def with_lookup(opened: Fleet, options: ComposeOptions) -> ComposeOptions:
+    """Return options that read a Compose file as its deployment in this fleet was read."""
+    return replace(options, deployed_reading=cache(partial(fetch_reading, opened)))
 
 
-def fetched_reading(opened: Fleet, name: str) -> str:
+def fetch_reading(opened: Fleet, name: str) -> str:
+    """Fetch a deployment, and return its reading."""
+    opened.sync_trust()
+    opened.fetch(f"deployment/{name}")
+    return newest_reading(opened, name)
+
+
+def newest_reading(opened: Fleet, name: str) -> str:
     """Return the reading of the newest revision, even if its signer's key has lapsed."""
     newest = opened.unverified_deployment(name) or opened.ledger.deployments.get(name)
     return readings.revision_reading(newest.workloads if newest else ())

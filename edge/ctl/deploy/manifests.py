@@ -246,7 +246,7 @@ def prepare_from_file(
     is_yes: bool = False,
 ) -> PreparedDeploy:
     """Load a manifest, resolve its images to digests, and preview the deploy."""
-    options = replace(options, deployed_reading=deployed_reading.make_lookup(opened))
+    options = deployed_reading.with_lookup(opened, options)
     parsed = load_manifest(file, options)
     return prepare_from_manifest(opened, parsed, options, is_dry=is_dry, is_yes=is_yes)
 
@@ -338,7 +338,7 @@ def _with_reading(opened: Fleet, request: DeployRequest) -> tuple[DeployRequest,
     """Return a Compose request whose reading the next deploy recognises, and notes about it."""
     if not request.is_compose:
         return request, ()
-    reading = request.reading or deployed_reading.fetched_reading(opened, request.name)
+    reading = request.reading or deployed_reading.newest_reading(opened, request.name)
     notes = () if request.reading else readings.format_notes(reading, request.reading_differences)
     return replace(request, workloads=readings.with_reading(request.workloads, reading)), notes
 
