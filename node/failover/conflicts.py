@@ -35,6 +35,7 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
+from edge.placement import locality
 from node.failover import claims
 from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverEvent, FailoverInput
@@ -283,10 +284,13 @@ class ConflictResolver(Struct, kw_only=True):
         """Return whether a new revision may have moved the replica, and the hub's message is late.
 
         Raising the term would undo that move. The device waits once for each revision that it runs.
-        It does not wait after a split, where ``rejoin`` decides: the other copy may lack the data.
+        After a split it waits only for a move that an operator signed. Otherwise ``rejoin``
+        decides, because the other copy may lack the data.
         """
         lost_at = max(self.snapshot.view.peers[each.device].lost_at for each in rivals)
-        if self.now - lost_at < REASSIGNMENT_WAIT:
+        target = locality.requested_move_target(self.snapshot.movable[slot].placement_request, slot)
+        is_requested = all(self.snapshot.peer_name(each.device) == target for each in rivals)
+        if self.now - lost_at < REASSIGNMENT_WAIT and not is_requested:
             return False
         term, revision = self.ownership.current_term(slot), self.snapshot.local_state(slot).version
         if not all(each.term > term and each.version > revision > 0 for each in rivals):

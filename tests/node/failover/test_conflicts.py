@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import COUNTER_MAX
+from edge.placement import locality
 from node.failover import claims, conflicts
 from node.failover.claims import OwnershipClaim
 from node.failover.conflicts import (
@@ -321,3 +322,15 @@ def test_winner_does_not_depend_on_the_order(policy, contenders, rng) -> None:
     shuffled = list(contenders)
     rng.shuffle(shuffled)
     assert winner(policy, *contenders) == winner(policy, *shuffled)
+
+
+def test_owner_does_not_undo_a_signed_move_to_a_device_that_has_just_returned():
+    machine = failover()
+    local = {SLOT: replace(RUNS, version=1)}
+    machine.step(mine(view("alive", "alive"), local=local), 100.0)
+    gossiped = {HOLDER: replace(claim(HOLDER, 2), version=2)}
+    inputs = mine(view("alive", "alive", gossiped=gossiped, lost_at=129.0), local=local)
+    before = inputs.movable[SLOT]
+    moved = locality.with_replica_move_request(before.workload, SLOT, inputs.peer_name(HOLDER), 2)
+    inputs = replace(inputs, movable={SLOT: replace(before, workload=moved, version=2)})
+    assert machine.step(inputs, 130.0).owned == {SLOT: 1}
