@@ -264,6 +264,7 @@ def test_failure_shows_its_reason_and_log_and_rolls_back(scenario):
 def test_an_undo_goes_through_the_waves(scenario):
     done = scenario.ec("rollout", "undo", "web")
     assert "web: rolling back from revision 7 to 6" in done.stderr
+    assert "warning: revision 6" not in done.stderr
     assert "= unchanged w.1" in done.stderr
     assert "web: revision 8 deployed" in done.stderr
     assert set(scenario.versions().values()) == {8}
@@ -317,3 +318,10 @@ def test_support_bundle_redacts_values_and_lists_omissions(scenario):
     assert {row["name"] for row in json.loads(files["nodes.json"])} == set(NODES)
     assert "hunter2" not in "".join(files.values())
     assert "it already exists" in scenario.ec(*write, code=1).stderr
+
+
+def test_history_and_undo_name_the_revisions_that_were_rolled_back(scenario):
+    lines = scenario.ec("rollout", "history", "web").stdout.splitlines()
+    assert {line.split()[0] for line in lines if "rolled back" in line} == {"7", "9"}
+    done = scenario.ec("rollout", "undo", "web", "--to", "9", "--timeout", "1ms", code=None)
+    assert "warning: revision 9" in done.stderr
