@@ -65,20 +65,23 @@ def missed_deletions(
     ledger: Ledger, reported: DeviceVersions, now: float
 ) -> Mapping[str, Sequence[str]]:
     """Return deployment name → the devices that still have it, and reject its deletion."""
-    missed: dict[str, set[str]] = {}
-    if not has_lapsed_operator(ledger, now):
+    deletions = _lapsed_deletions(ledger, now) if has_lapsed_operator(ledger, now) else {}
+    if not deletions:  # the hub asks every few seconds, and the reports are large
         return {}
+    missed: dict[str, set[str]] = {}
     for device, versions in reported:
         for stream, version in versions:
-            kind, _, name = stream.partition("/")
-            is_deleted = kind == "deployment" and ledger.has_ended(name)
-            if is_deleted and (version,) < ledger.heads[stream].counter:
-                missed.setdefault(name, set()).add(device)
-    return {
-        name: sorted(devices)
-        for name, devices in sorted(missed.items())
-        if authority.lapsed_signers(ledger, f"deployment/{name}", now)
-    }
+            if stream in deletions and (version,) < ledger.heads[stream].counter:
+                missed.setdefault(deletions[stream], set()).add(device)
+    return {name: sorted(devices) for name, devices in sorted(missed.items())}
+
+
+def _lapsed_deletions(ledger: Ledger, now: float) -> dict[str, str]:
+    """Return document name → deployment name for the deletions of lapsed operators."""
+    deletions = {f"deployment/{name}": name for name in ledger.deleted_at}
+    signers = {ledger.signed[each] for each in deletions if each in ledger.signed}
+    lapsed = {each for each in signers if lapsed_operator(ledger, each, now)}
+    return {each: name for each, name in deletions.items() if ledger.signed.get(each) in lapsed}
 
 
 def _removed_approver(ledger: Ledger, device: str) -> str:

@@ -35,3 +35,14 @@ def test_only_a_deletion_that_a_device_has_missed_counts_when_its_key_expires():
     assert not succession.missed_deletions(ledger, reported, a.NOW)
     expiry = a.operator().expires_at
     assert succession.missed_deletions(ledger, reported, expiry) == {"missed": ["n1"]}
+
+
+def test_reports_are_not_read_unless_a_deletion_has_lapsed():
+    with_anna = a.trusted(2, operators=(a.operator(), a.operator("anna")))
+    ledger = a.ledger_of(
+        (*a.enrolled(a.Device("n1")), *map(a.signed, (with_anna, a.trusted(3), a.tombstone())))
+    )
+    assert succession.has_lapsed_operator(ledger, a.NOW)
+    reported = iter([("n1", [("deployment/web", 1)])])
+    assert not succession.missed_deletions(ledger, reported, a.NOW)
+    assert list(reported)
