@@ -16,10 +16,11 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge.documents import Node, Scheduling, Voucher
+from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.errors import ConfigError
 from edge.names import APPROVAL_LABEL, FACT_PREFIX, LABEL_KEY, is_label
+from edge.text_utils import join_truncated
 from edge.trust import Enrolled, Ledger, approvals
 
 LABEL_KEY_RULE = (
@@ -112,6 +113,22 @@ def with_unchanged_approval(
         mark = approvals.NEVER_APPROVED if ledger.may_run(node.device) else APPROVAL_PENDING
     is_new = approvals.is_never_approved(mark)
     return node.with_approval_mark(mark if is_new else approvals.UNVERIFIED)
+
+
+def describe_lost_approvals(documents: Iterable[Document], ledger: Ledger) -> str:
+    """Return a warning if new settings cannot restate a device's earlier approval, or ""."""
+    names = [
+        each.name
+        for each in documents
+        if isinstance(each, Node) and each.approval_mark == approvals.UNVERIFIED
+        if ledger.approval_marks.get(each.device) != approvals.UNVERIFIED
+    ]
+    if not names:
+        return ""
+    return (
+        f"cannot keep the earlier approval of {join_truncated(names)}, which secrets and "
+        f"replication need; to renew it, run `edgectl node approve {' '.join(names)}`"
+    )
 
 
 def with_scheduling_state(

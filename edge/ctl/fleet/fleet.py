@@ -357,6 +357,8 @@ class Fleet(Struct, kw_only=True):
             _precheck(data, self.ledger, now, document)
         self.store.reserve_document_versions(*drafts)
         results = self.hub.submit_signed_documents(sealed)
+        if warning := approval.describe_lost_approvals(drafts, self.ledger):
+            terminal.print_message(f"warning: {warning}")
         for data in sealed:
             self.store.verify_and_store_document(data, now)
         self.store.save()

@@ -1,0 +1,37 @@
+"""Changes of a device's settings on a machine that cannot verify the device's approval."""
+
+import pytest
+
+from edge import trust
+from edge.ctl.hub.api import HubClient
+from edge.trust import approvals
+from tests.edge.ctl.commands import test_move
+from tests.support import builders
+from tests.support.scripted_site import DEVICES
+
+pytestmark = pytest.mark.slow
+site = test_move.site
+N3 = DEVICES["n3"]
+
+
+def test_hub_cannot_make_a_known_device_look_new_by_hiding_its_settings(site, monkeypatch):
+    assert not site.hub.submit(builders.node(N3).with_approval_mark(approvals.UNVERIFIED))
+    assert site.run("node cordon n3") == 0
+    listing = HubClient.list_signed_documents
+
+    def hide_settings(hub, prefix):
+        return () if prefix == "node/" else listing(hub, prefix)
+
+    with monkeypatch.context() as hostile:
+        hostile.setattr(HubClient, "list_signed_documents", hide_settings)
+        assert site.run("node label n3 floor=1") == 4
+    assert site.run("node label n3 floor=2") == 0
+    assert not trust.approvers(site.ledger, N3.id)
+
+
+def test_warns_once_of_an_approval_that_it_cannot_keep(site):
+    assert not site.hub.submit(builders.node(N3).with_approval_mark("0123abcd"))
+    assert site.run("node cordon n1 n2 n3") == 0
+    assert "edgectl node approve n3`" in site.err
+    assert site.run("node uncordon n1 n2 n3") == 0
+    assert "node approve" not in site.err
