@@ -155,6 +155,8 @@ def test_deletion_by_a_removed_operator_is_signed_again(shop, remedy):
     removal = shop.ec("operator", "remove", remedy)
     assert not is_deleted_after_reconnect()
     doctor = successor.edgectl("doctor", code=None)
+    findings = shop.ec("doctor", code=1).stdout  # this machine accepted the deletion in time
+    assert f"edgectl delete {name}" in findings
     command = ("delete", name) if remedy == "delete" else ("operator", "countersign", remedy)
     successor.edgectl(*command, "--yes")
     assert is_deleted_after_reconnect()

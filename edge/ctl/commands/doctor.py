@@ -96,7 +96,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)
     operator, ends_at = _operator(fleet)
     rollouts = tuple(_rollouts(fleet))
-    review = countersigning.fetch_for_review(fleet)
+    review = countersigning.complete_review(fleet)
     return DoctorInput(
         now=fleet.now(),
         operator=operator,

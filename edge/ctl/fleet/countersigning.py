@@ -111,7 +111,7 @@ def _settings(document: Voucher | Node) -> str:
     return ", ".join((f"site {document.site}", *labels, scope))
 
 
-def fetch_for_review(fleet: Fleet, prefixes: Iterable[str] = REVIEWED_PREFIXES) -> Review:
+def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
     """Fetch documents without changing what this machine trusts; none if no operator has lapsed."""
     if not succession.has_lapsed_operator(fleet.ledger, fleet.now()):
         return Review(ledger=fleet.ledger, verdicts={}, missed_deletions={})
@@ -129,6 +129,15 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str] = REVIEWED_PREFIXES) 
     reported = ((e.name, e.held.items()) for e in fleet.hub.nodes() if e.state != "revoked")
     missed = succession.missed_deletions(ledger, reported, fleet.now())
     return Review(ledger=ledger, verdicts=verdicts, missed_deletions=missed)
+
+
+def complete_review(fleet: Fleet) -> Review:
+    """Return a review for a caller that has fetched everything but the rollout commands.
+
+    The documents are verified again only if this machine rejected one. `verdicts` is incomplete.
+    """
+    has_rejected = bool(fleet.store.used_versions)
+    return fetch_for_review(fleet, REVIEWED_PREFIXES if has_rejected else ("control/",))
 
 
 def is_deletion_unfinished(fleet: Fleet, name: str) -> bool:

@@ -1,8 +1,10 @@
-"""Changes of a device's settings on a machine that cannot verify the device's approval."""
+"""Commands on a fleet with unverifiable approvals or a removed operator."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge import trust
+from edge.ctl.commands import doctor
 from edge.ctl.hub.api import HubClient
 from edge.trust import approvals
 from tests.edge.ctl.commands import test_move
@@ -35,3 +37,21 @@ def test_warns_once_of_an_approval_that_it_cannot_keep(site):
     assert "edgectl node approve n3`" in site.err
     assert site.run("node uncordon n1 n2 n3") == 0
     assert "node approve" not in site.err
+
+
+def test_status_fetches_the_devices_once_although_an_operator_was_removed(site, monkeypatch):
+    first = site.ledger.trust
+    for operators in ((*first.operators, builders.operator("anna")), first.operators):
+        version = site.ledger.trust.version + 1
+        assert not site.hub.submit(replace(first, version=version, operators=operators))
+    listing = HubClient.list_signed_documents
+    prefixes = []
+
+    def record_prefix(hub, prefix):
+        prefixes.append(prefix)
+        return listing(hub, prefix)
+
+    monkeypatch.setattr(HubClient, "list_signed_documents", record_prefix)
+    monkeypatch.setattr(doctor, "_broker_problem", lambda _: "")  # this hub has no broker
+    site.run("status")
+    assert prefixes.count("member/") == prefixes.count("control/") == 1
