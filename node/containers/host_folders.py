@@ -66,7 +66,7 @@ class HostFolders:
             return set()
         helper = f"{container}-folders{HELPER_SUFFIX}"
         with self._helper(helper, image, f"/:{WHOLE_HOST}:ro"):
-            stats = {e.target: self._stat(helper, WHOLE_HOST + e.source) for e in nested}
+            stats = {e.target: stat_path(self._api, helper, WHOLE_HOST + e.source) for e in nested}
         return {path for path, stat in stats.items() if stat and not stat[0] & FOLDER_MODE_BIT}
 
     def _exists_in_hidden_folder(self, path: str, hidden: str, helper: str, image: str) -> bool:
@@ -76,25 +76,16 @@ class HostFolders:
         therefore gives different results in a mount of that folder and in a mount of the host.
         """
         with self._helper(helper, image, f"/:{WHOLE_HOST}:ro", f"{hidden}:{ONE_FOLDER}:ro"):
-            if self._stat(helper, WHOLE_HOST + path):
+            if stat_path(self._api, helper, WHOLE_HOST + path):
                 return True
             for parent in PurePosixPath(path).relative_to(hidden).parents[:-1]:
-                actual = self._stat(helper, f"{WHOLE_HOST}{hidden}/{parent}")
-                if actual != self._stat(helper, f"{ONE_FOLDER}/{parent}"):
+                actual = stat_path(self._api, helper, f"{WHOLE_HOST}{hidden}/{parent}")
+                if actual != stat_path(self._api, helper, f"{ONE_FOLDER}/{parent}"):
                     problem = f"cannot create {path}: a parent folder is a symlink"
                     raise RuntimeFailure(
                         f"{problem}; create it on the device, or use its real path"
                     )
         return False
-
-    def _stat(self, helper: str, path: str) -> tuple[int, str] | None:
-        """Return the mode and modification time of a path in a container, or None if missing."""
-        request = PodmanRequest("HEAD", f"/containers/{helper}/archive", {"path": path})
-        reply = self._api.send_request(request, missing_is_fine=True)
-        if reply.status == HTTP_NOT_FOUND:
-            return None
-        status = msgspec.json.decode(base64.urlsafe_b64decode(reply.path_stat))
-        return status["mode"], status["mtime"]
 
     @contextmanager
     def _helper(self, name: str, image: str, *binds: str) -> Iterator[None]:
@@ -113,3 +104,13 @@ class HostFolders:
             yield
         finally:
             self._api.delete(url, **removal)
+
+
+def stat_path(api: PodmanApi, container: str, path: str) -> tuple[int, str] | None:
+    """Return the mode and modification time of a path in a container, or None if missing."""
+    request = PodmanRequest("HEAD", f"/containers/{container}/archive", {"path": path})
+    reply = api.send_request(request, missing_is_fine=True)
+    if reply.status == HTTP_NOT_FOUND:
+        return None
+    status = msgspec.json.decode(base64.urlsafe_b64decode(reply.path_stat))
+    return status["mode"], status["mtime"]

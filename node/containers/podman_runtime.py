@@ -32,7 +32,6 @@ from node.containers import (
     processes,
     secret_mounts,
     user_ids,
-    written_files,
 )
 from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
@@ -345,14 +344,12 @@ class PodmanRuntime:
 
     async def written_files(self, container: str) -> tuple[str, ...] | None:
         """Return the files that a container wrote outside its volumes, or None on any error."""
+        from node.containers import container_diff  # noqa: PLC0415 - saves memory
+
         try:
-            changes = await run_in_thread(self._api.get, f"/containers/{container}/changes")
-            details = await run_in_thread(self._api.get, f"/containers/{container}/json")
+            return await run_in_thread(container_diff.list_written_files, self._api, container)
         except EdgeError:  # a damaged container must still be removable
             return None
-        mounts = [each["Destination"] for each in details.get("Mounts") or ()]
-        mounts += details["HostConfig"].get("Tmpfs") or ()
-        return written_files.select_written_files([e["Path"] for e in changes or ()], mounts)
 
     async def has_image(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""

@@ -1,14 +1,20 @@
 """The files that a container has written outside its volumes, which go with the container."""
 
 import posixpath
+import re
 from collections.abc import Collection, Iterable
 
 from edge.text_utils import to_single_line
 
 PODMAN_PATHS = ("/etc/mtab", "/etc/passwd", "/etc/group", "/run/podman-init")
 """Podman creates or edits these files itself."""
-TEMPORARY_FOLDERS = ("/run/", "/var/run/", "/var/lock/", "/tmp/", "/var/cache/")  # noqa: S108
-TEMPORARY_SUFFIXES = (".pid", ".lock", ".sock", ".socket", ".pyc")
+TEMPORARY_PATTERN = (
+    r"^(/var)?/(run|tmp)/|^/var/(lock|cache|log)/|/\.cache/|/$"
+    r"|[./](pid|lock|sock|socket)$|\.(pyc|tmp)$|\.log(\.\d+)?$"
+)
+"""The path of a folder without files ends in a slash."""
+DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3", ".duckdb", ".rdb", ".aof", "/PG_VERSION")
+"""These files are data even in a temporary folder."""
 NAMED_FILES_MAX = 4
 PATH_LENGTH_MAX = 60
 
@@ -21,8 +27,20 @@ def select_written_files(changes: Collection[str], mount_points: Iterable[str]) 
 
 
 def is_temporary(path: str) -> bool:
-    """Return whether a program should expect to lose this file, as at a reboot."""
-    return f"{path}/".startswith(TEMPORARY_FOLDERS) or path.endswith(TEMPORARY_SUFFIXES)
+    """Return whether a path is a temporary, lock, PID, cache or log file, or an empty folder."""
+    return bool(re.search(TEMPORARY_PATTERN, path)) and not path.endswith(DATABASE_SUFFIXES)
+
+
+def may_hold_data(paths: Collection[str] | None) -> bool:
+    """Return whether only an operator may delete these files; None means that they are unknown."""
+    return paths is None or not all(map(is_temporary, paths))
+
+
+def describe_recreation(slot: str, paths: Collection[str] | None) -> str:
+    """Name the command that recreates a container, and the data that it deletes."""
+    data = [path for path in paths or () if not is_temporary(path)]
+    lost = _list_paths(data) or "the files outside its volumes"
+    return f"`edgectl restart {slot} --recreate`, which deletes {lost}"
 
 
 def describe_loss(paths: Collection[str] | None) -> str:
@@ -32,7 +50,11 @@ def describe_loss(paths: Collection[str] | None) -> str:
         return f"{summary}; Podman cannot list them"
     if not paths:
         return "the container wrote no files outside its volumes"
+    return f"{summary}: {_list_paths(paths)}"
+
+
+def _list_paths(paths: Collection[str]) -> str:
     named = sorted(paths, key=is_temporary)[:NAMED_FILES_MAX]
     listed = ", ".join(to_single_line(path, PATH_LENGTH_MAX) for path in named)
     more = f" and {len(paths) - len(named)} more" if len(paths) > len(named) else ""
-    return f"{summary}: {listed}{more}"
+    return f"{listed}{more}"

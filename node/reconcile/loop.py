@@ -19,7 +19,7 @@ from functools import partial
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.errors import EdgeError, TemporaryError
+from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import Port, ReplicaStatus
 from edge.names import Slot
 from edge.placement import platforms
@@ -370,6 +370,7 @@ class Reconciler(Struct, kw_only=True):
         if record and container and not replica.workload.run:
             paths = await self.runtime.written_files(container.id)
             self._recreations.record_files(replica.key, record, container.id, paths)
+            self.wakeup.request_replan()
 
     async def _repair_images(self, replica: Replica) -> bool:
         """Repair a replica's corrupt image and reset the backoff; return True if repaired."""
@@ -427,6 +428,7 @@ class Reconciler(Struct, kw_only=True):
             on_wrong_network=self.agent.on_wrong_network,
             storage_violations=self.storage.violations,
             to_recreate=self._recreations.containers(),
+            recreation_advice=self._recreations.advice(),
             # An observation that began before a chain finished may be out of date.
             busy=self._flight.unsettled_replicas,
             free_space=self.free_space(),
@@ -485,9 +487,7 @@ class Reconciler(Struct, kw_only=True):
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
             await self.before_stop(action.container)
         if isinstance(action, Remove) and action.recreated_as:
-            paths = await self.runtime.written_files(action.container)
-            if paths != ():
-                self.agent.emit_event("recreated", action.slot, written_files.describe_loss(paths))
+            await self._prepare_recreation(action)
         if not isinstance(action, Pull):
             return await perform.perform_action(
                 action, self.runtime, self.vault, self._open_secrets
@@ -505,6 +505,14 @@ class Reconciler(Struct, kw_only=True):
                 raise
             self.image_collector.record_new_name(action)
         return ()
+
+    async def _prepare_recreation(self, remove: Remove) -> None:
+        """Report the files that a repair deletes; raise if the container must be kept after all."""
+        paths = await self.runtime.written_files(remove.container)
+        if not self._recreations.confirm_removal(remove.container, paths):
+            raise RuntimeFailure("cannot recreate the container: it may now hold data")
+        if paths != ():
+            self.agent.emit_event("recreated", remove.slot, written_files.describe_loss(paths))
 
     async def _prepare_start(self, start: Start) -> None:
         """Wait until a container is allowed to start, and record the start."""

@@ -73,6 +73,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """The IDs of containers to replace, although they match their replica."""
     to_recreate: frozenset[str] = frozenset()
     """The IDs of the containers that are replaced instead of being started again."""
+    recreation_advice: Mapping[str, str] = field(default_factory=dict)
+    """Container ID → advice, for crash-looping containers that are kept for their data."""
     busy: frozenset[str] = frozenset()
     """The keys of the action sequences (`ActionChain`) that are still running."""
     standbys: tuple[Replica, ...] = ()
@@ -215,6 +217,9 @@ class _Planner:
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
             self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
+        advice = self.observed.recreation_advice.get(current.id) if current else None
+        if advice and step.state == "backing-off":
+            step = replace(step, reason=f"{step.reason}; {advice}")
         return step, record
 
     def readiness(self, steps: Mapping[str, ReplicaStep]) -> Readiness:

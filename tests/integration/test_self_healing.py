@@ -68,7 +68,7 @@ def events(lab: Lab, kind: str, name: str) -> list[str]:
 
 def test_stale_pid_file_heals_after_a_power_cut(lab, deploy):
     deploy("bus", settings='security.capabilities = ["SETUID", "SETGID", "SETPCAP", "KILL"]')
-    shell(lab, "bus", "echo kept > /data/file; test -e /run/dbus/pid")
+    shell(lab, "bus", "echo kept > /data/file; mkdir /app/empty; test -e /run/dbus/pid")
     lab.lab("kill", "n1")
     booted_at = time.time()
     lab.lab("boot", "n1")
@@ -84,9 +84,17 @@ def test_stale_pid_file_heals_after_a_power_cut(lab, deploy):
     assert "/run/dbus/pid" in lab.edgectl("logs", "bus").stdout
 
 
-def test_failed_restart_is_reported_and_recreating_repairs_it(lab, deploy):
+def test_failing_container_with_data_is_recreated_only_on_request(lab, deploy):
     deploy("app", "test -e /app/state.db && exit 3; touch /app/state.db; exec sleep 999")
     lab.edgectl("restart", "app", code=1)
+
+    def names_file_and_remedy(command: str) -> bool:
+        output = lab.edgectl(command, code=None).stdout
+        return "/app/state.db" in output and "--recreate" in output
+
+    wait(lambda: names_file_and_remedy("ps"), "the advice in ps", within=150, every=2)
+    wait(lambda: names_file_and_remedy("doctor"), "the advice in doctor", within=90, every=2)
+    assert not events(lab, "recreated", "app")
     for _ in ("in a crash loop", "healthy"):
         assert "/app/state.db" in lab.edgectl("restart", "app/a.1", "--recreate").stderr
         assert lab.containers("n1", "app")

@@ -6,8 +6,7 @@ from node.containers import written_files
 from node.containers.actions import Create, Remove, Start, Stop
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.recreation import (
-    FAILURES_WITH_OTHER_FILES,
-    FAILURES_WITH_TEMPORARY_FILES,
+    FAILURES_BEFORE_CHECK,
     RecreationTracker,
 )
 from tests.support import planning
@@ -32,14 +31,25 @@ def crash_loop(tracker: RecreationTracker, paths) -> list[int]:
     ("paths", "expected"),
     [
         ((), []),
-        (("/run/dbus/pid", "/app/server.pid"), [FAILURES_WITH_TEMPORARY_FILES]),
-        (("/run/dbus/pid", "/app/orders.db"), [FAILURES_WITH_OTHER_FILES]),
-        (None, [FAILURES_WITH_OTHER_FILES]),
+        (("/run/dbus/pid", "/app/server.pid"), [FAILURES_BEFORE_CHECK]),
+        (("/app/pid", "/app/logs/out.log", "/app/uploads/"), [FAILURES_BEFORE_CHECK]),
+        (("/run/dbus/pid", "/app/orders"), []),
+        (("/run/dbus/pid", "/tmp/orders.sqlite"), []),
+        (None, []),
     ],
 )
 def test_each_crash_loop_gets_at_most_one_new_container(paths, expected):
     tracker = RecreationTracker()
     assert [crash_loop(tracker, paths) for _ in range(2)] == [expected, expected]
+
+
+def test_data_written_after_the_check_keeps_the_container():
+    tracker = RecreationTracker()
+    tracker.record_files("web", RestartRecord(), "old", ["/run/pid"])
+    assert tracker.confirm_removal("old", ["/run/pid"])
+    assert not tracker.confirm_removal("old", ["/run/pid", "/app/orders"])
+    assert not tracker.containers()
+    assert "/app/orders" in tracker.advice()["old"]
 
 
 def test_running_container_is_recreated_only_once_it_is_unhealthy():
