@@ -67,7 +67,8 @@ def lost_without_baseline(
     system as it was, and answers only for what the predecessor would have warned of.
     """
     if system == releases.PACKAGE_SYSTEM:
-        kinds = faults.keys() & _PACKAGE_KINDS
+        # If the system lacks the program, the predecessor's warning may just have left the log.
+        kinds = {each for each in faults.keys() & _PACKAGE_KINDS if f"{each}-test" not in faults}
     else:
         local = faults.keys() - NETWORK_KINDS - {"secrets-swap"}
         kinds = {each for each in local if not each.startswith("cgroup-")}

@@ -80,3 +80,9 @@ def test_the_warnings_of_a_failed_trial_do_not_excuse_the_next_one():
 def test_without_a_baseline_only_an_image_answers_for_its_programs(system: str, lost: set[str]):
     faults = {"dns-test": "", "tunnel-traffic": "", "cgroup-memory": ""}
     assert set(capabilities.lost_without_baseline(faults, {}, system)) == lost
+
+
+@pytest.mark.parametrize("kind", ["dns", "wireguard"])
+def test_a_package_is_not_rolled_back_for_a_program_that_the_system_lacks(kind: str):
+    assert capabilities.lost_without_baseline({kind: ""}, {}, "package")
+    assert not capabilities.lost_without_baseline({kind: "", f"{kind}-test": ""}, {}, "package")
