@@ -35,6 +35,8 @@ conmon normally notices within milliseconds, so after this time conmon is assume
 """
 RECREATE_AFTER_FAILURES = 3
 """Failed starts after which a container is recreated; power cuts can corrupt one."""
+DISK_FULL_ERRORS = ("no space left on device", "disk is full", "disk quota exceeded")
+"""The messages of the kernel and of Podman's database."""
 MAX_BACKOFF_DOUBLINGS = 16  # 2**16 s is far past the longest pause; keeps the power small
 
 
@@ -78,6 +80,12 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
         Unlike `failures`, this includes Podman's own restarts.
         """
         return max(self.failures, self.failed_actions, self.restarts - self.restarts_before_reset)
+
+
+def is_container_broken(record: RestartRecord) -> bool:
+    """Return whether starts keep failing for a reason that a new container might not have."""
+    is_disk_full = any(each in record.problem.lower() for each in DISK_FULL_ERRORS)
+    return record.failed_actions >= RECREATE_AFTER_FAILURES and not is_disk_full
 
 
 def backoff_delay(failures: int) -> float:

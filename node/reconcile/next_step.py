@@ -97,7 +97,7 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
             return current
         if self.needs_recreation and self.has_image:
             return None
-        is_broken = self.record.failed_actions >= backoff.RECREATE_AFTER_FAILURES
+        is_broken = backoff.is_container_broken(self.record)
         return current if current.state in STARTABLE_STATES and not is_broken else None
 
     @property

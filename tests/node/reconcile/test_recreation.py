@@ -4,13 +4,14 @@ import pytest
 
 from node.containers import written_files
 from node.containers.actions import Create, Remove, Start, Stop
+from node.reconcile import next_step
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.recreation import (
     FAILURES_BEFORE_CHECK,
     RecreationTracker,
 )
 from tests.support import planning
-from tests.support.replicas import a_replica
+from tests.support.replicas import HOST, a_container, a_replica, exited
 
 
 def crash_loop(tracker: RecreationTracker, paths) -> list[int]:
@@ -62,6 +63,22 @@ def test_running_container_is_recreated_only_once_it_is_unhealthy():
     assert planning.kinds(plan) == [Stop]
     device.model.perform(plan.actions[0])
     assert planning.kinds(device.plan([wanted], to_recreate=selected)) == [Remove, Create, Start]
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [("write: No space left on device", [Start]), ("layer not known", [Remove, Create, Start])],
+)
+def test_full_disk_does_not_cost_a_container_its_files(error, expected):
+    wanted = a_replica()
+    inputs = next_step.ReplicaStepInput(
+        replica=wanted,
+        host=HOST,
+        current=exited(a_container(wanted)),
+        record=RestartRecord(failed_actions=10, problem=error),
+        now=0.0,
+    )
+    assert [type(action) for action in next_step.start_actions(inputs)] == expected
 
 
 def test_mount_points_and_parent_folders_are_not_written_files():
