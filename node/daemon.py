@@ -665,6 +665,7 @@ class _Daemon:
             veths=self.runtime.veths,
             overlay=overlay,
             clock=seconds_since_boot,
+            list_written_files=self.runtime.written_files,
             request_refresh=self.wakeup.traffic.set,
             request_replan=self.wakeup.request_replan,
         )

@@ -1,11 +1,13 @@
 """Reports the network faults that cause no error on this device, and ends the fallback."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from msgspec import Struct, field
 
+from node.containers import written_files
 from node.containers.network.veth_manager import VethManager
+from node.containers.replica import Container
 from node.desired.agent import Agent
 from node.network import fallback, wireguard
 from node.network.overlay import OverlayNetwork
@@ -30,6 +32,9 @@ class NetworkMonitor(Struct, kw_only=True):
     clock: Callable[[], float]
     request_refresh: Callable[[], None]
     request_replan: Callable[[], None]
+    list_written_files: Callable[[str], Awaitable[tuple[str, ...] | None]]
+    _advice: dict[str, str] = field(default_factory=dict)
+    """Container ID → how to recreate it if it is kept for its data, or else ""."""
     _probe_at: float = 0.0
     _tunnel_failures: int = 0
     _indirect_since: dict[str, float] = field(default_factory=dict)
@@ -39,14 +44,14 @@ class NetworkMonitor(Struct, kw_only=True):
         while True:
             # Aligned with the daemon's other periodic tasks, so the device wakes up once.
             await asyncio.sleep(CHECK_INTERVAL - self.clock() % CHECK_INTERVAL)
-            self._check_containers()
+            await self.check_containers()
             self._check_paths()
             if self.clock() >= self._probe_at:
                 await self._check_tunnels()
             if any(each.kind in RETRIED_KINDS for each in self.agent.problems.current()):
                 self.request_refresh()
 
-    def _check_containers(self) -> None:
+    async def check_containers(self) -> None:
         """Report containers on Podman's network, and replace those that do not work there."""
         agent = self.agent
         containers = fallback.find_fallback_containers(agent.observed.containers, agent.replicas())
@@ -55,7 +60,7 @@ class NetworkMonitor(Struct, kw_only=True):
         ]
         has_table = all(each.kind != "nftables" for each in agent.problems.current())
         is_repaired = has_table and self.veths.is_ready and not self.veths.is_blocked
-        self._recreate({each.id: each.slot for each in broken if is_repaired})
+        await self._recreate_unless_data(broken if is_repaired else [])
         if not containers:
             agent.problems.resolve("podman-network")
             return
@@ -63,17 +68,26 @@ class NetworkMonitor(Struct, kw_only=True):
         summary = f"on Podman's network, without service names or policy: {', '.join(slots)}"
         advice = "repair the device's nftables or firewall; see `edgectl doctor`"
         if is_repaired:
-            advice = f"edgectl restart --recreate {slots[0]}"
+            kept = filter(None, self._advice.values())
+            advice = next(kept, f"edgectl restart --recreate {slots[0]}")
         is_limitation = is_repaired and not broken
         agent.problems.report("podman-network", summary, advice, is_limitation=is_limitation)
 
-    def _recreate(self, slots_by_id: dict[str, str]) -> None:
-        for container in sorted(slots_by_id.keys() - self.agent.on_wrong_network):
-            action = f"recreating {slots_by_id[container]} on Tutti's network"
-            text = f"{action}; files outside its volumes are discarded"
-            self.agent.emit_event("damaged", "network", text)
+    async def _recreate_unless_data(self, containers: list[Container]) -> None:
+        self._advice = {e.id: self._advice[e.id] for e in containers if e.id in self._advice}
+        for container in (each for each in containers if each.id not in self._advice):
+            paths = await self.list_written_files(container.id)
+            advice = ""
+            if written_files.may_hold_data(paths):
+                advice = written_files.describe_recreation(container.slot, paths)
+            else:
+                text = f"recreating {container.slot} on Tutti's network"
+                self.agent.emit_event("damaged", "network", text)
+            self._advice[container.id] = advice
+        selected = frozenset(key for key, advice in self._advice.items() if not advice)
+        if selected != self.agent.on_wrong_network:
+            self.agent.on_wrong_network = selected
             self.request_replan()
-        self.agent.on_wrong_network = frozenset(slots_by_id)
 
     def _check_paths(self) -> None:
         """Report the peers that only heartbeats reach.

@@ -1,0 +1,50 @@
+"""Which containers leave Podman's network once Tutti's network works."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from node.desired.observed import ObservedState
+from node.device.problems import DeviceProblems
+from node.network.monitor import NetworkMonitor
+from tests.support.replicas import a_container, a_replica, a_workload
+
+
+@pytest.mark.parametrize(
+    ("paths", "is_recreated"),
+    [((), True), (("/run/web.pid",), True), (("/app/orders",), False), (None, False)],
+)
+def test_container_with_data_stays_on_podmans_network(paths, is_recreated):
+    replica = a_replica(workload=a_workload(publish="site"))
+    container = a_container(replica)
+    agent = SimpleNamespace(
+        observed=ObservedState(containers=(container,)),
+        replicas=lambda: (replica,),
+        ledger=SimpleNamespace(deployments={"web": SimpleNamespace(workloads=[replica.workload])}),
+        problems=DeviceProblems(),
+        on_wrong_network=frozenset(),
+        emit_event=lambda *_: None,
+    )
+    listed = []
+
+    async def list_written_files(container_id):
+        listed.append(container_id)
+        return paths
+
+    monitor = NetworkMonitor(
+        agent=agent,
+        veths=SimpleNamespace(is_ready=True, is_blocked=False),
+        overlay=None,
+        clock=float,
+        request_refresh=lambda: None,
+        request_replan=lambda: None,
+        list_written_files=list_written_files,
+    )
+    for _ in range(2):
+        asyncio.run(monitor.check_containers())
+    assert listed == [container.id]
+    assert (container.id in agent.on_wrong_network) == is_recreated
+    (problem,) = agent.problems.current()
+    assert not problem.is_limitation
+    assert is_recreated or all(each in problem.advice for each in ("--recreate", *(paths or ())))
