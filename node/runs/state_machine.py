@@ -4,7 +4,8 @@ Rules:
 
 - A run has one trigger: a new revision, its schedule, a manual call or a message.
 - A start is on disk before the process exists (`record_attempt_started`). So a run never starts
-  more than ``retries + 1`` times, despite crashes and power cuts.
+  more than ``retries + 1`` times, despite crashes and power cuts. The exception is a job that may
+  be a daemon (`JobConfig.may_be_daemon`): a reboot or an interruption resets its count.
 - Exit code 0 is success. Any other code, a timeout or an interruption is a failure, and
   is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
 - An attempt finishes in the revision that it started in, and the next uses the new one.
@@ -93,6 +94,12 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     def runs_once_per_revision(self) -> bool:
         """Return whether the job runs once per deployed revision."""
         return (self.first or self.run).is_once
+
+    @property
+    def may_be_daemon(self) -> bool:
+        """Return whether the job runs once, has retries and no timeout, and is not strict."""
+        is_endless = self.run.is_once and self.runs_once_per_revision and not self.run.has_timeout
+        return is_endless and self.run.retries > 0 and not self.is_strict
 
 
 class JobObservation(Struct, frozen=True, kw_only=True):
@@ -305,6 +312,8 @@ class _StateMachine(Struct, kw_only=True):
             is_of_version = run.name == revision_run_name(self.job.name, run.version)
             if self.job.step is None and is_of_version and run.name != own:
                 self._abandon(run)
+            elif self.job.may_be_daemon and run.attempts > 1 and self.now.since_boot < run.since:
+                self._restart(run)
             return
         container = self.now.container
         if container is None or container.attempt != JobAttempt(run=run.name, number=run.attempts):
@@ -413,7 +422,11 @@ class _StateMachine(Struct, kw_only=True):
 
     def _end(self, run: JobRun, container: Container) -> None:
         """Record the result of a container whose process has exited."""
-        if container.has_exited and container.state in EXITED_STATES:
+        booted_at = self.now.wall - self.now.since_boot
+        has_rebooted = self.now.since_boot < run.since or 0 < container.exited_at < booted_at
+        if self.job.may_be_daemon and has_rebooted:  # a shutdown can cause any exit code, even 0
+            self._fail(run, INTERRUPTED_REASON)
+        elif container.has_exited and container.state in EXITED_STATES:
             code = min(max(container.exit_code, 0), 255)
             lasted = max(0, container.exited_at - container.started_at)
             run = replace(run, code=code, took=float(lasted))
@@ -436,6 +449,10 @@ class _StateMachine(Struct, kw_only=True):
             self._emit_result(run, "interrupted", f"was interrupted: {run.reason}")
             self._close(replace(run, state="interrupted"))
             return
+        if why == INTERRUPTED_REASON and self.job.may_be_daemon:
+            self._emit_result(run, "again", "was interrupted, and starts again")
+            self._restart(replace(run, reason=why))
+            return
         has_more = run.attempts <= self.job.run.retries
         again = f"; retrying in {retry_delay(run.attempts):.0f} s" if has_more else ""
         tries = f"attempt {run.attempts} of {self.job.run.retries + 1}"
@@ -446,6 +463,10 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="due", reason=why))
         else:
             self._close(replace(run, state=state, reason=why))
+
+    def _restart(self, run: JobRun) -> None:
+        """Reset the count of attempts. The next number must differ from the old container's."""
+        self._record_end(replace(run, state="due", attempts=1 if run.attempts == 1 else 0))
 
     def _abandon(self, run: JobRun) -> None:
         """Abandon the pending run of an older revision."""

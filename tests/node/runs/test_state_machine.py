@@ -109,6 +109,34 @@ def test_a_new_revision_replaces_a_run_without_a_timeout():
     assert device.starts == {"shop/migrate@r1": 1, "shop/migrate@r2": 1}
 
 
+@pytest.mark.parametrize(
+    ("code", "is_seen"), [(None, False), (0, False), (143, False), (143, True)]
+)
+def test_reboots_do_not_use_up_the_retries_of_a_daemon(code, is_seen):
+    device = Device(replace(ONCE, run=Run(timeout=NO_TIMEOUT, retries=3)))
+    device.step()
+    for _ in range(12):
+        device.wait(3600)
+        if code is not None:
+            device.end(code)
+        if is_seen:
+            device.step()
+        device.wait(60)
+        device.cut()
+        for _ in range(2):
+            device.wait(20)
+            device.step()
+        assert device.container.is_running
+    states = []
+    for _ in range(4):
+        device.end(1)
+        device.step()
+        device.wait(600)
+        device.step()
+        states.append(device.record.runs[-1].state)
+    assert (states[1], states[-1]) == ("running", "failed")
+
+
 def test_failure_is_retried_with_backoff():
     device = Device(replace(ONCE, run=Run(retries=2)))
     device.step()
