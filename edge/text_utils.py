@@ -12,6 +12,10 @@ from collections.abc import Iterable
 
 LIST_ITEMS_SHOWN = 3
 REPLACEMENT_CHARACTER = "�"
+TYPOGRAPHIC_CHARACTERS = frozenset(
+    "\u00a0\u200c\u200d\u202f\u205f\u2060\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+)
+"""The spaces and joiners of ordinary text, which `str.isprintable` rejects."""
 LINE_LENGTH_MAX = 400
 """The default length limit of a sanitised line, in characters.
 
@@ -80,11 +84,16 @@ def _character_at(text: str, line: int, column: int) -> str:
     return "".join(text.split("\n")[line - 1 : line])[column - 1 : column]
 
 
+def is_printable(character: str) -> bool:
+    """Return whether a character is safe to print on a terminal."""
+    return character.isprintable() or character in TYPOGRAPHIC_CHARACTERS
+
+
 def replace_unprintable(text: str) -> str:
     """Replace each unprintable character with U+FFFD, keeping the length."""
     if text.isprintable():
         return text
-    return "".join(each if each.isprintable() else REPLACEMENT_CHARACTER for each in text)
+    return "".join(each if is_printable(each) else REPLACEMENT_CHARACTER for each in text)
 
 
 def escape_unprintable(text: str, *, is_json: bool = False) -> str:

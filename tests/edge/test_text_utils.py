@@ -55,6 +55,12 @@ def test_replace_unprintable_keeps_non_ascii_text():
     assert text_utils.replace_unprintable("Zürich 東京 → ✓") == "Zürich 東京 → ✓"
 
 
+def test_logs_and_tables_keep_typographic_spaces_and_joiners():
+    text = "10\u00a0km, 9\u202fPM, a\u200cb\u200dc, 東\u3000京"
+    assert text_utils.sanitise_output(f"\x1b[1m{text}") == text
+    assert text in tables.format_table(("A",), [(text,)])
+
+
 def test_a_table_cell_has_one_line():
     """A line break in a cell would look like another row."""
     text = tables.format_table(("A", "B"), [("x\nn9  ready", "y")])

@@ -16,7 +16,7 @@ from edge.ctl.remote.stream import DeviceStream
 from edge.errors import EdgeError, StoreError
 from edge.remote import exec_stream
 from edge.remote.bodies import TerminalSize
-from edge.text_utils import REPLACEMENT_CHARACTER
+from edge.text_utils import REPLACEMENT_CHARACTER, is_printable
 
 READ_SIZE = 8 * 1024  # bytes; a paste, or a part of a file
 ALLOWED_CONTROL_CHARS = frozenset("\n\t")
@@ -45,7 +45,7 @@ class OutputSanitizer:
 
 
 def _printable(char: str) -> str:
-    return char if char.isprintable() or char in ALLOWED_CONTROL_CHARS else REPLACEMENT_CHARACTER
+    return char if is_printable(char) or char in ALLOWED_CONTROL_CHARS else REPLACEMENT_CHARACTER
 
 
 def terminal_size() -> TerminalSize:

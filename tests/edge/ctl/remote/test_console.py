@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.remote.console import ALLOWED_CONTROL_CHARS, OutputSanitizer
+from edge.text_utils import is_printable
 
 
 def test_keeps_text_newlines_and_tabs():
@@ -31,4 +32,4 @@ def test_handles_a_character_split_between_chunks(text, at):
 def test_output_never_contains_control_characters(content):
     sanitizer = OutputSanitizer()
     shown = (sanitizer.clean(content) + sanitizer.flush()).decode()
-    assert all(each.isprintable() or each in ALLOWED_CONTROL_CHARS for each in shown)
+    assert all(is_printable(each) or each in ALLOWED_CONTROL_CHARS for each in shown)
