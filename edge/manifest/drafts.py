@@ -41,7 +41,7 @@ class LocalFolder:
     is_read_only: bool = False
     """Whether every service mounts the folder read-only, so that its volume has no newer data."""
     is_required: bool = False
-    """Whether ``problem`` fails a deploy that would create the volume empty."""
+    """Whether a ``problem`` fails a deploy that would create the volume empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

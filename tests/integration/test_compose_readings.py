@@ -145,6 +145,18 @@ def test_a_read_only_folder_that_cannot_be_sent_fails_the_deploy(fleet):
     assert "starts empty" in fleet.deploy(fleet.write("unsent", text.replace(":ro", "")))
 
 
+@pytest.mark.parametrize("padding", [0, 300_000])
+def test_a_writable_web_site_never_starts_empty_because_it_looks_secret(fleet, padding):
+    """A large file cannot be encrypted, and the device cannot receive a small one."""
+    text = "services: {web: {image: IMAGE, volumes: ['./conf:/www']}}\n"
+    file = fleet.write(f"site{padding}", text)
+    (file.parent / "conf/index.html").write_text("<p>")
+    (file.parent / "conf/app.js").write_text('password = "hunter2"\n' + " " * padding)
+    assert "app.js" in fleet.site.edgectl("deploy", str(file), code=1).stderr
+    fleet.write(file.parent.name, text + "x-edge: {public: [./conf]}")
+    assert "app.js" not in str(fleet.site.rows("plan", str(file))["warnings"])
+
+
 def test_plan_names_the_devices_that_would_stop_a_job_without_a_timeout(fleet):
     file = fleet.write("job", "services: {job: {image: IMAGE, restart: on-failure}}")
     assert "7 days on n1" in str(fleet.site.rows("plan", str(file))["warnings"])

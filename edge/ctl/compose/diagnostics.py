@@ -80,7 +80,7 @@ def _format_notice(file: str, line: int, text: str) -> str:
 def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:
     """Yield a warning for each volume whose folder cannot be sent, for commands without a fleet."""
     for volume, folder in local.items():
-        if folder.is_required:
+        if folder.problem and folder.is_required:
             effect = f"`deploy` fails unless volume {volume} exists"
             yield f"warning: {folder.path} cannot be sent, so {effect}: {folder.problem}"
         elif folder.problem:

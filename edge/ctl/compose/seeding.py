@@ -39,6 +39,7 @@ RESERVED_BYTES, RESERVED_BYTES_PER_WORKLOAD = 8 * KIB, 3 * KIB
 TOO_MANY_SECRETS = (
     f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
 )
+WEB_SITE_SUFFIXES = (".css", ".htm", ".html")
 Tables = dict[str, dict[str, Any]]
 
 
@@ -81,14 +82,16 @@ def choose_seeds(
     for volume, (source, at) in _requested_seeds(result).items():
         path, origins[volume] = posixpath.normpath(posixpath.join(base, source)), at
         is_read_only = path not in result.writable_folders
+        is_content = is_read_only  # and not data, which a program can start without
         try:
             folder, skipped = files.read_folder(path)
+            is_content |= any(each.path.endswith(WEB_SITE_SUFFIXES) for each in folder.entries)
             candidates.append(_candidate(volume, source, folder, known, rules))
         except OSError as error:
-            is_required = not _may_start_empty(error, is_read_only=is_read_only)
+            is_required = not _may_start_empty(error, is_content=is_content)
             local[volume] = LocalFolder(path, _explain(error), is_read_only, is_required)
             continue
-        local[volume] = LocalFolder(path, is_read_only=is_read_only)
+        local[volume] = LocalFolder(path, is_read_only=is_read_only, is_required=is_content)
         if skipped:
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
@@ -105,7 +108,7 @@ def choose_seeds(
         if (problem := problems.get(each.volume)) is None:
             secrets += _secret_sources(each, own.path, origins[each.volume])
             continue
-        is_required = own.is_read_only or problem != TOO_MANY_SECRETS
+        is_required = own.is_required or problem != TOO_MANY_SECRETS
         if each.secrets:
             problem += f"; {rules.format_public_advice(own.path)}"
         local[each.volume] = LocalFolder(own.path, problem, own.is_read_only, is_required)
@@ -129,10 +132,10 @@ def _requested_seeds(result: ConversionResult) -> dict[str, tuple[str, YamlCurso
     return seeds
 
 
-def _may_start_empty(error: OSError, *, is_read_only: bool) -> bool:
+def _may_start_empty(error: OSError, *, is_content: bool) -> bool:
     """Return whether a folder is one of those that the user is expected to fill by hand."""
     if isinstance(error, _UnencryptableError):
-        return not is_read_only
+        return not is_content
     return error.errno == EFBIG or _is_outside(error)
 
 

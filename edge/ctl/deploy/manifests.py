@@ -541,11 +541,12 @@ def _apply_fallback(
         together=request.together,
         given=request.given,
         optional_secrets=request.optional_secrets,
+        local_folders=request.local_folders,
     )
     chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
     for warning in warnings:
         terminal.print_message(warning)
-    return replace(request, workloads=chosen.workloads)
+    return replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
 
 
 def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> tuple[str, ...]:

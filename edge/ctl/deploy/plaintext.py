@@ -6,6 +6,7 @@ A value that was encrypted in the previous revision never falls back to plain te
 hub could expose a secret by misreporting what devices support.
 """
 
+import dataclasses
 from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import Struct
@@ -13,6 +14,7 @@ from msgspec.structs import replace
 
 from edge import placement, secret_files
 from edge.documents import Deployment
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
 from edge.model.folders import FolderEntry, Mount
@@ -29,6 +31,7 @@ class DeployContent(Struct, frozen=True, kw_only=True):
     together: bool
     given: Mapping[str, bytes]
     optional_secrets: frozenset[str]
+    local_folders: Mapping[str, LocalFolder] = {}
 
 
 class SecretSupport(Struct, frozen=True, kw_only=True):
@@ -87,11 +90,21 @@ def _without_undeliverable_seeds(
         for name in _new_secrets(each, optional & seeded, earlier.get(each.name))
         if (obstacle := _obstacle(hosts[each.name], targets))
     }
-    for volume in obstacles:
+    local = dict(content.local_folders)
+    for volume, obstacle in obstacles.items():
+        if volume in local and local[volume].is_required:
+            paths = {at for each in workloads for at in each.secrets.values()}
+            files = sorted(e.partition(":")[2] for e in paths if e.startswith(f"{volume}:"))
+            problem = f"it has files that look secret ({join_truncated(files)}), and {obstacle}"
+            advice = (
+                "If they hold no credentials, list them under `public` in the top-level `x-edge`"
+            )
+            local[volume] = dataclasses.replace(local[volume], problem=f"{problem}. {advice}")
         workloads = tuple(secret_files.without_seed(each, volume) for each in workloads)
     warnings = [
         f"cannot seed volume {v}, which has secret files: {e}" for v, e in obstacles.items()
     ]
+    content = replace(content, local_folders=local)
     return replace(content, workloads=workloads, optional_secrets=optional - seeded), warnings
 
 

@@ -108,7 +108,9 @@ def _unsent_folder_refusal(
     plan: DeployPlan, inputs: ImpactInput, volume: str, source: LocalFolder
 ) -> str:
     """Return the error for a required folder, or "". An existing volume was filled by hand."""
-    if not source.is_required or None not in _seed_digests_by_device(plan, inputs, volume).values():
+    if not (source.problem and source.is_required):
+        return ""
+    if None not in _seed_digests_by_device(plan, inputs, volume).values():
         return ""
     problem = f"cannot deploy {plan.name}: {source.path} cannot be sent: {source.problem}"
     return f"{problem}. To start empty instead, mount a named volume in its place"
