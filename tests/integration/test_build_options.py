@@ -110,9 +110,25 @@ def test_a_change_to_a_mounted_file_is_built(box, tmp_path, mount):
     builder = engine.find_engine({"EDGE_BUILDER": f"{box.folder}/box-podman"})
     stages = f"FROM scratch AS a\nCOPY page /\nFROM {BASE_IMAGE}\n"
     build = Build(context=".", inline=f"{stages}RUN \\\n --mount={mount},target=/in cp /in /out\n")
-    for text in ("one", "two", "one"):
+    image_ids = {}
+    for text in ("one", "two", "two", "one"):
         (tmp_path / "page").write_text(text)
-        assert read_file(builder.build(build, tmp_path, "localhost/a/b", "amd64"), "out") == text
+        image = builder.build(build, tmp_path, "localhost/a/b", "amd64")
+        assert read_file(image, "out") == text
+        assert image_ids.setdefault(text, image.index.image_id) == image.index.image_id
+
+
+def test_a_change_to_a_mounted_image_is_built_without_ignored_files(box, tmp_path):
+    builder = engine.find_engine({"EDGE_BUILDER": f"{box.folder}/box-podman"})
+    tool = Build(context=".", inline="FROM scratch\nCOPY page /\n")
+    step = "RUN --mount=from=localhost/tool:amd64,target=/in test ! -e /c/page && cp /in/page /out"
+    (tmp_path / "Dockerfile").write_text(f"FROM {BASE_IMAGE}\nCOPY . /c\n{step}\n")
+    (tmp_path / "Dockerfile.dockerignore").write_text("page")
+    for text in ("one", "two"):
+        (tmp_path / "page").write_text(text)
+        builder.build(tool, tmp_path, "localhost/tool", "amd64")
+        image = builder.build(Build(context="."), tmp_path, "localhost/a/b", "amd64")
+        assert read_file(image, "out") == text
 
 
 def test_no_cache_builds_again_and_the_next_build_keeps_the_result(push):
@@ -166,6 +182,10 @@ def test_the_builder_gets_none_of_tuttis_keys(box, tmp_path, monkeypatch):
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / "keys"))
     (tmp_path / "keys").mkdir()
     with pytest.raises(ImageError, match="dockerignore"):
+        builder.build(build, tmp_path, "localhost/a/b", "amd64")
+    (tmp_path / ".dockerignore").write_text("keys")
+    build = Build(context=".", inline=f"FROM {BASE_IMAGE}\nRUN --mount=type=bind,target=/in ls /in")
+    with pytest.raises(ImageError, match="credentials"):
         builder.build(build, tmp_path, "localhost/a/b", "amd64")
 
 

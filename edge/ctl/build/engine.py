@@ -22,6 +22,7 @@ from edge.ctl.build import (
     inputs,
     layer_cache,
     local_images,
+    run_mounts,
 )
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.home import protected_variables
@@ -74,7 +75,7 @@ class Engine(msgspec.Struct, frozen=True):
             if build.inline:
                 file.write_text(build.inline)
             inputs.check_excluded(private, context, file, self.kind)
-            options = [f"--platform=linux/{architecture}", "--file", str(file)]
+            options = [f"--platform=linux/{architecture}"]
             options += [f"--target={build.target}"] if build.target else []
             options += [f"--build-arg={key}={value}" for key, value in build.args]
             for secret, value in secrets.items():
@@ -87,11 +88,13 @@ class Engine(msgspec.Struct, frozen=True):
                 self._run_build(command, environment, architecture, secrets.values())
 
             if self.kind == "docker":
+                options += ["--file", str(file)]
                 image = self._build_with_docker(run, build, tag, environment)
             else:
                 id_file = Path(scratch, "id")
                 options += [f"--iidfile={id_file}", f"--label={PLATFORM_LABEL}={architecture}"]
-                self._build_with_buildah(run, build, tag, file)
+                dockerfiles = self._dockerfiles(build, context, file, Path(scratch, "copy"))
+                self._build_with_buildah(run, build, tag, dockerfiles)
                 image = self._read(id_file.read_text().strip())[0]
         build_secrets.check_image(image, secrets)
         return image
@@ -138,21 +141,60 @@ class Engine(msgspec.Struct, frozen=True):
             _run([self.program, "rmi", unique_tag], timeout=INFO_TIMEOUT)
 
     def _build_with_buildah(
-        self, run: Callable[..., None], build: Build, tag: str, dockerfile: Path
+        self, run: Callable[..., None], build: Build, tag: str, dockerfiles: Iterator[Path]
     ) -> None:
         options = [f"--tag={tag}", "--layers"]
         options.append("--format=docker")  # only Docker's format has HEALTHCHECK and SHELL
         options += ["--pull-always"] if build.pull else []
         version = self.buildah_version
-        no_cache = build.no_cache
-        if layer_cache.has_untracked_mount(dockerfile.read_text(errors="replace"), version):
-            reason = f"this {self.kind} misses changes to the files of `RUN --mount`"
-            advice = f"to use the cache, COPY them or set {BUILDER_VARIABLE}=docker"
-            terminal.print_message(f"note: building without the cache, as {reason}; {advice}")
-            no_cache = True
         record = self.cache_records / tag.replace("/", "_") if self.cache_records else None
-        with layer_cache.cache_options(record, version, no_cache=no_cache) as cache_options:
-            run(*options, *cache_options)
+        no_cache = build.no_cache
+        for file in dockerfiles:
+            with layer_cache.cache_options(record, version, no_cache=no_cache) as cache_options:
+                run("--file", str(file), *options, *cache_options)
+
+    def _dockerfiles(self, build: Build, context: Path, file: Path, folder: Path) -> Iterator[Path]:
+        """Yield the Dockerfile to build: ``file``, or a copy in ``folder`` (see `run_mounts`).
+
+        The copy is yielded again if its digests changed during the build, as they do by a pull.
+        """
+        text = file.read_text("utf-8-sig", "surrogateescape")
+        run_mounts.check_unmounted(build_secrets.own_credential_paths(), context, text)
+        if not run_mounts.untracked_mounts(text, self.buildah_version):
+            yield file
+            return
+        folder.mkdir()
+        copy = folder / file.name
+        for suffix in inputs.IGNORE_FILES:
+            with suppress(FileNotFoundError):
+                shutil.copyfile(f"{file}{suffix}", f"{copy}{suffix}")
+        built = ""
+        for _ in range(2):
+            current = self._with_mount_digests(text, build, context, file)
+            if current != built:
+                copy.write_text(current, "utf-8", "surrogateescape")
+                yield copy
+            built = current
+
+    def _with_mount_digests(self, text: str, build: Build, context: Path, file: Path) -> str:
+        mounts = run_mounts.untracked_mounts(text, self.buildah_version)
+        ignore_files = inputs.ignore_files(context, file, self.kind)
+        stage_inputs = None
+        if any("from" in options for _, options in mounts):
+            result = _run([self.program, "images", "--noheading", "--no-trunc"])
+            if result.returncode:
+                raise ImageError(f"cannot list the images of {self.kind}: {_last_error(result)}")
+            values = [value for _, value in build.args]
+            image_ids = run_mounts.named_image_ids(result.stdout.decode(), text, values)
+            stage_inputs = (text, build.args, image_ids)
+        steps: dict[int, list[object]] = {}
+        for offset, options in mounts:
+            files = run_mounts.describe_files(context, options, ignore_files)
+            stage = stage_inputs if "from" in options else None
+            steps.setdefault(offset, []).append((options, files, stage))
+        for offset, parts in reversed(steps.items()):
+            text = run_mounts.with_digest(text, offset, *parts)
+        return text
 
     def _run_build(
         self,

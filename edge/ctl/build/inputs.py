@@ -68,7 +68,7 @@ def check_excluded(
         if not path.is_relative_to(root):
             continue
         names = [str(each.relative_to(root)) for each in (path, *path.rglob("*"))]
-        for file in _ignore_files(context, dockerfile, engine_kind):
+        for file in ignore_files(context, dockerfile, engine_kind):
             rules = IgnoreRules(file.read_text(errors="replace") if file.is_file() else "")
             if not all(map(rules.ignores, names)):
                 problem = f"{names[0]} holds credentials, and could be copied into the image"
@@ -85,7 +85,7 @@ def real_path(path: Path) -> Path:
     return Path(os.path.realpath(path))
 
 
-def _ignore_files(context: Path, dockerfile: Path, engine_kind: str) -> list[Path]:
+def ignore_files(context: Path, dockerfile: Path, engine_kind: str) -> list[Path]:
     """Return the ignore files of which the builder reads one, depending on its version."""
     default = context / ".dockerignore"
     candidates = [context / each for each in IGNORE_FILES]

@@ -1,6 +1,5 @@
 """Keeps the layer cache of Podman and Buildah from returning outdated layers."""
 
-import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -13,24 +12,6 @@ CACHE_TTL_VERSION = (1, 27)
 """The first Buildah with ``--cache-ttl``, which is that of Podman 4.2."""
 CORRECTED_VERSION = (1, 43)
 """The Buildah of Podman 5.8. It prefers the newest layer, and notices changes to mounted files."""
-_COMMENT = re.compile(r"^[ \t]*#.*\n", re.MULTILINE)
-_CONTINUATION = re.compile(r"\\[ \t]*\n")
-_MOUNT = re.compile(r"\s--mount=(\S+)")
-
-
-def has_untracked_mount(dockerfile: str, buildah_version: tuple[int, ...]) -> bool:
-    """Return whether the cache may miss a change to something that a ``RUN`` step mounts.
-
-    Even new versions miss a mounted stage, and a mount without a type (Buildah's 6609 and 6957).
-    """
-    for mount in _MOUNT.findall(_CONTINUATION.sub("", _COMMENT.sub("", dockerfile))):
-        options = dict(re.findall(r"(\w+)=([^,\"']*)", mount))
-        if options.get("type") in {"cache", "secret", "ssh", "tmpfs"}:
-            continue
-        is_from_context = options.get("type") == "bind" and "from" not in options
-        if not is_from_context or buildah_version < CORRECTED_VERSION:
-            return True
-    return False
 
 
 @contextmanager
