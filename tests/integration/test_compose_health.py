@@ -138,3 +138,17 @@ def test_an_update_replaces_a_daemon_that_runs_as_a_job(lab):
     assert not lab.rows("ps", "daemon")[0]["job"].get("failures")
     assert 'timeout = "none"' in lab.edgectl("show", "daemon").stdout
     lab.edgectl("delete", "daemon", "--yes")
+
+
+def test_a_read_only_folder_replaces_only_an_empty_volume(lab):
+    service = "image: REGISTRY/checked:1, command: sleep 999, healthcheck: {disable: true}"
+    text = f"services: {{web: {{{service}, volumes: ['./empty:/a:rw', './filled:/b:rw']}}}}"
+    deploy(lab, "site", text)
+    lab.edgectl("exec", "site/web", "--", "sh", "-c", "echo data >/b/page")
+    for name in ("empty", "filled"):
+        (lab.folder / name).mkdir()
+        (lab.folder / name / "page").write_text("local\n")
+    deploy(lab, "site", text.replace(":rw", ":ro"))
+    output = lab.edgectl("exec", "site/web", "--", "cat", "/a/page", "/b/page").stdout
+    assert output.split() == ["local", "data"]
+    lab.edgectl("delete", "site", "--yes")

@@ -4,7 +4,7 @@ Tutti 0.2.0 turned a folder that it could not send into a volume, which the user
 Mounting the local folder there would hide that data.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from msgspec.structs import replace
 
@@ -14,7 +14,9 @@ from edge.text_utils import join_truncated
 
 
 def keep_volumes(
-    workloads: Sequence[Workload], before: Collection[Workload]
+    workloads: Sequence[Workload],
+    before: Collection[Workload],
+    is_empty: Callable[[str], bool] | None = None,
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads with the volumes of the previous revision kept, and warnings."""
     # A volume that nothing could write to has no data.
@@ -27,6 +29,8 @@ def keep_volumes(
         for target, mount in original.mounts.items():
             names = [e for e in _volume_names(mount.source) if (e, target) in mounted]
             if mount.folder is None or not names or names[0] not in writable:
+                continue
+            if is_empty and is_empty(names[0]):
                 continue
             inside = {path for path in workload.secrets.values() if path.startswith(f"{target}/")}
             unsent = inside - old_secrets  # they would hide files of the volume

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
+from functools import cache, partial
 from itertools import islice
 from pathlib import Path
 from stat import S_ISREG
@@ -23,6 +24,7 @@ from edge.ctl.deploy import (
     compose_fitting,
     deployed_reading,
     downgrade,
+    empty_volumes,
     host_labels,
     images,
     job_timeouts,
@@ -302,7 +304,8 @@ def prepare_from_request(
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request, undecided = _keep_releases_and_scope(opened, request, is_dry=is_dry)
-    request, fitted = _fit_compose_to_fleet(opened, request, rows)
+    can_query = not is_dry or opened.is_key_unlocked
+    request, fitted = _fit_compose_to_fleet(opened, request, rows, can_query=can_query)
     request = _without_unsupported_archives(opened, request, rows)
     if downgrade.is_forced(os.environ):
         request = downgrade_on_request(request)
@@ -407,7 +410,7 @@ def build_request(
 
 
 def _fit_compose_to_fleet(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus
+    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, can_query: bool = False
 ) -> tuple[DeployRequest, tuple[str, ...]]:
     """Return a Compose request without the defaults that the fleet cannot meet, and warnings."""
     if not request.is_compose:
@@ -428,7 +431,10 @@ def _fit_compose_to_fleet(
         devices=devices,
         site_ports=swarm_fitting.site_ports(e for e in known.values() if e is not before),
     )
-    workloads, kept = kept_volumes.keep_volumes(request.workloads, fleet.before.values())
+    is_empty = cache(partial(empty_volumes.is_empty_everywhere, opened, rows, request.name))
+    workloads, kept = kept_volumes.keep_volumes(
+        request.workloads, fleet.before.values(), is_empty if can_query else None
+    )
     workloads, dropped = swarm_fitting.fit_placements(
         workloads, request.swarm, fleet, is_together=request.together
     )

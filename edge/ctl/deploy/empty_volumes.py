@@ -1,0 +1,26 @@
+"""Asks devices whether a volume is empty, so that a folder can replace it without hiding data."""
+
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.errors import EdgeError
+
+
+def is_empty_everywhere(opened: Fleet, rows: FleetStatus, deployment: str, volume: str) -> bool:
+    """Return whether every device that may have the volume confirms that it holds no bytes."""
+    from edge.ctl.remote import volumes  # rarely needed
+
+    key = (deployment, volume)
+    nodes: set[str] = set(device_rows.devices_by_replica(rows.replicas, deployment).values())
+    nodes |= {
+        n.name for n in rows.nodes for e in n.volumes or () if (e.deployment, e.volume) == key
+    }
+    if not nodes:
+        return False
+    try:
+        listing = volumes.list_volumes(opened, nodes, has_sizes=True)
+    except (CommandExit, EdgeError):
+        return False
+    sizes = {each.size for each in listing.volumes if (each.deployment, each.volume) == key}
+    return not listing.unheard and sizes == {0}
