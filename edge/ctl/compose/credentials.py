@@ -88,6 +88,8 @@ _DEFINITE_KEYWORD = re.compile(
     r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
 )
 _GENERATED = re.compile(r"[A-Za-z][0-9]|[0-9][A-Za-z]|[0-9]{4}|(?:[a-z][A-Z]{2}.*){2}")
+_LIKELY_TOKEN = re.compile(r"[^=]*=[\w+/=-]{16,}|\w+(?:Token|_token)=[\w+/=-]{8,}")
+"""Matches ``name=value``. It applies only to scripts that are small enough to be encrypted."""
 _CODE_OR_LABEL = re.compile(
     r"\.[a-z.-]+$|\)[,;)]|undefined$|(?:[gs]et|(?:[^\W\d]+ )*)[Pp]assword(?: |:?$)"
 )
@@ -162,6 +164,7 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     is_shell = bool(_SHELL_SHEBANG.match(text)) or any(map(_SHELL_FILE.search, names))
     is_source = is_shell or text.startswith("#!/") or any(map(_SOURCE_FILE.search, names))
     is_web_script = any(map(_WEB_SCRIPT.search, names))
+    is_small = len(text) <= FILE_MAX
     if is_web_script and not is_source:
         text = _mapped_sources(text)
         is_source = True
@@ -176,7 +179,7 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     parts = _SOURCE_BREAK.split(text) if find is _source_literals else text.split("\n")
     settings = find("\n".join(filter(_has_keyword, parts)))
     if is_web_script:
-        settings = (each for each in settings if not _is_ordinary_script_literal(*each))
+        settings = (e for e in settings if not _is_ordinary_script_literal(*e, is_small=is_small))
     return any(_has_keyword(name) and _is_credential_setting(name, e) for name, e in settings)
 
 
@@ -187,11 +190,13 @@ def _mapped_sources(text: str) -> str:
     return text
 
 
-def _is_ordinary_script_literal(name: str, value: str) -> bool:
+def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> bool:
     """Return whether a literal in a web script is a label, a key's name or a parser's token."""
     if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
     if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:
+        return False
+    if is_small and _LIKELY_TOKEN.fullmatch(f"{name}={value}"):
         return False
     return len(value) < MIN_SECRET_CHARS or not _GENERATED.search(value)
 

@@ -48,6 +48,8 @@ def test_credentials_among_web_files_are_found(load, mode):
         "c.js.map": json.dumps({"sourcesContent": ['password = "swordfish"']}),
         "d.css": "@import url(https://me:swordfish@example.org/a.css);",
         "e.sql": "CREATE ROLE app PASSWORD 'swordfish';",
+        "f.js": 'token: "my-super-secret-token"',
+        "g.js": 'botToken = "swordfish"',
     }
     assert {each.decode() for each in load(files, mode).given.values()} == {*files.values()}
 
