@@ -2,7 +2,7 @@
 
 Podman and the daemon need free space even to stop a container. A full disk therefore gets a part of
 its reserve. A replica that uses up that part is evicted: stopped, with its container and data kept,
-until there is space again or it has another revision.
+until there is space again, or it has another revision and the reserve can spare a part.
 """
 
 import asyncio
@@ -50,6 +50,8 @@ class _Disk(Struct):
     reserve: Reserve
     is_low: bool = False
     is_exhausted: bool = False
+    parts_left: int = 0
+    """The size of the reserve, counted only while the disk is full."""
     checked: Space | None = None
     """The free space at the last check. An unchanged disk is not probed again."""
     measured: DiskStats | None = None
@@ -112,11 +114,14 @@ class DiskMonitor:
             try:
                 if await self._refresh(disk, agent):
                     await self._make_room(disk, agent, wake)
+                if disk.is_low:
+                    disk.parts_left = len(disk.reserve.parts())
             except OSError as error:
                 disk.reserve_error = f"{disk.reserve.parent}: {error.strerror}"
         assigned = {slot: place.version for slot, place in agent.assigned.items()}
-        evicted = rules.current_evictions(self.evicted, assigned) if self._is_low else {}
-        self._set_evicted(evicted, agent, wake)
+        parts_left = min((each.parts_left for each in self._disks if each.is_low), default=0)
+        evicted = rules.current_evictions(self.evicted, assigned, parts_left)
+        self._set_evicted(evicted if self._is_low else {}, agent, wake)
         if not self._is_low:
             self._state = replace(self._state, growing=frozenset())
         if self._state != self._saved and not self._disks[0].is_exhausted:
@@ -168,10 +173,11 @@ class DiskMonitor:
         part = rules.part_size(disk.reserve.read_stats().total)
         before = disk.consumers if disk.baseline is None else disk.baseline
         disk.baseline = disk.consumers
+        idle = self._idle_replica_ids(agent)
         writers = {}
         for consumer in rules.find_growing(before, disk.consumers, part, len(disk.reserve.parts())):
             self._state = replace(self._state, growing=self._state.growing | {consumer.title})
-            for slot in sorted(consumer.writers):
+            for slot in sorted(rules.select_writers(consumer, idle)):
                 writers[slot] = agent.assigned_revision(slot)
                 text = f"stopped because {consumer.title} fills the disk"
                 agent.emit_event("failed", slot, text)
@@ -184,6 +190,12 @@ class DiskMonitor:
             disk.checked = None
             disk.is_exhausted = False
         wake()
+
+    def _idle_replica_ids(self, agent: Agent) -> set[str]:
+        """Return the jobs and evicted replicas that do not run; a service may be restarting."""
+        jobs = {each.slot for each in agent.replicas() if each.workload.run}
+        running = {each.slot for each in agent.observed.containers if each.is_running}
+        return {*jobs, *self.evicted} - running
 
     def _set_evicted(self, evicted: dict[str, int], agent: Agent, wake: Callable[[], None]) -> None:
         if evicted != self.evicted:
@@ -198,8 +210,8 @@ class DiskMonitor:
                 summary, advice = rules.describe_problem(
                     *place, disk.measured, disk.consumers, self._state.growing
                 )
-                if self.evicted:
-                    summary += f"; stopped {join_truncated(sorted(self.evicted))}"
+                if stopped := sorted(self.evicted.keys() & agent.assigned.keys()):
+                    summary += f"; stopped {join_truncated(stopped)}"
                 agent.problems.report(DISK_FULL_PROBLEM, summary, advice)
                 break
         else:

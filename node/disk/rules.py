@@ -105,6 +105,14 @@ def _parts_added(before: Space, now: Space, part: Space) -> float:
     return max((now.size - before.size) / part.size, inodes, 0.0)
 
 
+def select_writers(consumer: Consumer, idle: Collection[str]) -> frozenset[str]:
+    """Return the replicas to evict for a consumer's growth.
+
+    An idle job may be the clean-up, so it is spared unless no other replica can have written.
+    """
+    return consumer.writers.difference(idle) or consumer.writers
+
+
 def parts_to_keep(*, has_new_stop: bool, has_new_eviction: bool) -> int:
     """Return how many parts a full disk must not release yet."""
     if has_new_stop:
@@ -112,8 +120,15 @@ def parts_to_keep(*, has_new_stop: bool, has_new_eviction: bool) -> int:
     return 1 if has_new_eviction else LAST_PARTS
 
 
-def current_evictions(evicted: Mapping[str, int], assigned: Mapping[str, int]) -> dict[str, int]:
-    """Drop the evictions of replicas that are gone or have another revision, which may be a fix."""
+def current_evictions(
+    evicted: Mapping[str, int], assigned: Mapping[str, int], parts_left: int
+) -> dict[str, int]:
+    """Drop the evictions of replicas that are gone or have another revision, which may be a fix.
+
+    Each start that is no fix costs a part, so all evictions stay once only the last parts are left.
+    """
+    if parts_left <= LAST_PARTS:
+        return dict(evicted)
     return {slot: revision for slot, revision in evicted.items() if assigned.get(slot) == revision}
 
 

@@ -51,7 +51,25 @@ def test_released_reserve_does_not_count_as_a_repair():
 
 def test_eviction_ends_with_its_revision():
     evicted = {"same": 1, "updated": 1, "removed": 1}
-    assert rules.current_evictions(evicted, {"same": 1, "updated": 2}) == {"same": 1}
+    assert rules.current_evictions(evicted, {"same": 1, "updated": 2}, 6) == {"same": 1}
+
+
+@pytest.mark.parametrize("assigned", [{"rec": 2}, {}], ids=["new revision", "stop and start"])
+def test_restarts_of_a_writer_leave_the_last_parts(assigned):
+    parts_left = rules.RESERVE_PARTS
+    while parts_left and not rules.current_evictions({"rec": 1}, assigned, parts_left):
+        parts_left -= 1
+    assert parts_left == rules.LAST_PARTS
+
+
+@pytest.mark.parametrize(
+    ("idle", "blamed"),
+    [({"job"}, {"rec"}), (set(), {"rec", "job"}), ({"rec", "job"}, {"rec", "job"})],
+    ids=["idle job", "running job", "growth between runs"],
+)
+def test_idle_job_is_spared_if_another_replica_can_have_written(idle, blamed):
+    shared = Consumer("volume", "rec/v", PART, frozenset({"rec", "job"}))
+    assert rules.select_writers(shared, idle) == blamed
 
 
 def test_advice_names_the_writer_and_not_the_largest_volume():
