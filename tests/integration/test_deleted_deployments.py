@@ -72,6 +72,7 @@ def copy_hub(mixed, source, target):
     shutil.rmtree(target, ignore_errors=True)
     subprocess.run(["cp", "-a", source, target], check=True)
     mixed.before("lab", "start", "hub", "--name", mixed.lab.name)
+    wait(lambda: mixed.lab.rows_or_none("get", "nodes"), "the hub to answer", within=120, every=1)
 
 
 def test_hub_resends_nothing_and_recovers_every_deletion(mixed):

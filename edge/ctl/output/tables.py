@@ -51,7 +51,7 @@ def to_json(value: object) -> str:
 def to_yaml(value: object) -> str:
     """Return a value as YAML, with the same fields as its JSON form."""
     import msgspec.yaml
-    import yaml
+    import yaml  # type: ignore[import-untyped]
 
     plain_value = msgspec.json.decode(msgspec.json.encode(value))
     text = msgspec.yaml.encode(plain_value).decode()
