@@ -23,7 +23,11 @@ def test_only_the_image_of_an_accessible_workload_is_looked_up(tmp_path, image_i
         name="image-out",
         body=msgspec.json.encode(ImageRequest(image_id=image_id)).decode(),
         operators="red",
-        context=SimpleNamespace(agent=SimpleNamespace(revisions=revisions), runtime=runtime),
+        context=SimpleNamespace(
+            agent=SimpleNamespace(revisions=revisions),
+            runtime=runtime,
+            podman=f"unix://{tmp_path}/none.sock",
+        ),
         may_access=lambda target: target.deployment == "red",
     )
     with pytest.raises(error):
