@@ -10,6 +10,7 @@ from msgspec import Struct, field
 from edge.model.replication import CopyStatus, Replicate
 from edge.text_utils import join_truncated
 from node.replication.inputs import UnitInput
+from node.replication.models import NO_SPACE
 from node.replication.orders import OrderResult
 from node.replication.restore_points import NO_POINT
 
@@ -17,7 +18,7 @@ NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
 """Seconds of failures after which another device is tried: before and after a complete copy.
 
 A new standby may still lack the deployment, and an established one may be rebooting. One that
-refuses, for example because it is drained, is replaced as soon as a new one.
+refuses, for example because it is drained or full, is replaced as soon as a new one.
 """
 RETRY_CANDIDATE_AFTER, RETRY_REFUSAL_AFTER = 30.0, 120.0
 """Seconds until a device that failed or refused is tried again, if the standby fails too."""
@@ -44,9 +45,13 @@ class StandbyState(Struct):
     """Since when the device has not announced the copy that it had."""
 
     @property
+    def has_lasting_problem(self) -> bool:
+        return self.is_refused or self.problem.startswith((NO_SPACE, "No space left on device"))
+
+    @property
     def forget_at(self) -> float:
         """Return when the failures of a device that is no standby any more stop counting."""
-        delay = RETRY_REFUSAL_AFTER if self.is_refused else RETRY_CANDIDATE_AFTER
+        delay = RETRY_REFUSAL_AFTER if self.has_lasting_problem else RETRY_CANDIDATE_AFTER
         return (self.failing_since or 0.0) + delay
 
     def due_at(self, every: float, fresh_after: float) -> float:
@@ -123,7 +128,8 @@ class StandbySchedule(Struct):
         if state.failing_since is None or device in inputs.absent_on_purpose:
             return False
         has_copy = device in with_copy or state.taken_at is not None or device in self.inherited
-        timeout = STANDBY_TIMEOUT if has_copy and not state.is_refused else NEW_STANDBY_TIMEOUT
+        is_worth_waiting = has_copy and not state.has_lasting_problem
+        timeout = STANDBY_TIMEOUT if is_worth_waiting else NEW_STANDBY_TIMEOUT
         return inputs.now - state.failing_since >= timeout
 
     def due_times(

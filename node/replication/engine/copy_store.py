@@ -32,7 +32,7 @@ from node.replication.engine.operations import (
     Operation,
     Put,
 )
-from node.replication.models import Snapshot
+from node.replication.models import NO_SPACE, Snapshot
 
 SNAPSHOT_FILE, JOURNAL_FILE, PARTIAL_JOURNAL_FILE = "snapshot.json", "journal", "journal.partial"
 LENGTH_BYTES, CHECKSUM_BYTES = 4, 32
@@ -305,10 +305,10 @@ def require_space(folder: Path, growth: Growth) -> None:
     """Raise `NoSpaceError` unless a copy can grow and still leave the reserves free."""
     disk = os.statvfs(folder)
     if disk.f_files and disk.f_favail < growth.inodes + RESERVED_INODES:  # Btrfs has no limit
-        raise NoSpaceError(f"not enough disk space: only {disk.f_favail} inodes are free")
+        raise NoSpaceError(f"{NO_SPACE}: only {disk.f_favail} inodes are free")
     if (free := disk.f_bavail * disk.f_frsize) < growth.size + RESERVED_BYTES:
         reserved = f"a copy leaves {RESERVED_BYTES // MIB} MiB free"
-        raise NoSpaceError(f"not enough disk space: {free // MIB} MiB are free, and {reserved}")
+        raise NoSpaceError(f"{NO_SPACE}: {free // MIB} MiB are free, and {reserved}")
 
 
 def has_space(folder: Path, growth: Growth) -> bool:
