@@ -48,12 +48,21 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     """The updated settings (`node` documents) of the devices whose labels change."""
     voter_changes: tuple[VoterChange, ...] = ()
     deletions: tuple[Tombstone, ...] = ()
+    unfinished: tuple[str, ...] = ()
+    """The unchanged deployments of which an online device still runs an older revision."""
 
     @property
     def changed_deploys(self) -> tuple[PreparedDeploy, ...]:
         """Return the prepared deploys that differ from what the fleet already has."""
         drafts = self.drafts
         return tuple(d for d in drafts if d.plan.is_new_version or d.voters or d.changed_secrets)
+
+    @property
+    def watched_deploys(self) -> tuple[PreparedDeploy, ...]:
+        """Return the changed deploys, followed by the failed and unfinished ones."""
+        changed = self.changed_deploys
+        others = (each for each in self.drafts if each not in changed)
+        return (*changed, *(e for e in others if e.has_failed or e.plan.name in self.unfinished))
 
     @property
     def count(self) -> int:
@@ -95,7 +104,23 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         draft = manifests.prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
         drafts.append(draft)
     pruned = _pruned(opened, folder) if is_pruned else ()
-    return ChangeSet(drafts=tuple(drafts), nodes=nodes, voter_changes=new_voters, deletions=pruned)
+    return ChangeSet(
+        drafts=tuple(drafts),
+        nodes=nodes,
+        voter_changes=new_voters,
+        deletions=pruned,
+        unfinished=tuple(each.plan.name for each in drafts if _is_unfinished(opened, each, rows)),
+    )
+
+
+def _is_unfinished(opened: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
+    replicas = (row for row in rows.replicas if row.deployment == draft.plan.name)
+    if draft.plan.is_new_version or not any(row.revision < row.wanted for row in replicas):
+        return False
+    rollout, _ = opened.hub.get_rollout_status(draft.plan.name)
+    if rollout is None or rollout.phase == "waiting" or outcome.is_paused_by_operator(rollout):
+        return False
+    return bool(outcome.outdated_replicas(rollout))
 
 
 def _request(
@@ -145,11 +170,12 @@ def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
 
 def format_changes(change: ChangeSet) -> str:
     """Return the changes as a table for the user."""
-    if not change.count:
+    if not (change.count or change.unfinished):
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
     rows = fleet_setting_changes(change)
     for draft in change.changed_deploys:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
+    rows += [(name, "wait", "the last rollout has not finished") for name in change.unfinished]
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
 

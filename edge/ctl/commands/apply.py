@@ -104,7 +104,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         changeset.submit_changes(fleet, change, timeout)
         workloads = (each for draft in change.drafts for each in draft.deployment.workloads)
         write_pinned_builds(manifest_folder, workloads)
-        watched = (*drafts, *(e for e in change.drafts if e.has_failed and e not in drafts))
+        watched = change.watched_deploys
         changeset.watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 

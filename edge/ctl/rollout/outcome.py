@@ -1,7 +1,8 @@
 """Classifies a rollout's state from the hub; this decides edgectl's exit code.
 
 - Done: the hub reports it as done. Offline devices update when they reconnect. The hub never
-  reopens a rollout, so it counts as in progress while all of its replicas are starting again.
+  reopens a rollout, so it counts as in progress while all of its replicas are starting again,
+  or while a device that has reconnected is still updating.
 - Ready: both revisions of a blue-green rollout run, until the operator promotes.
 - Failed: it was rolled back or aborted, and all online devices run the previous revision, if
   there is one, or have timed out. While they are rolling back it is still in progress.
@@ -72,7 +73,8 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     """Return the outcome so far of the rollout of revision ``version``."""
     if rollout.version > version:
         return RolloutSuperseded(version=rollout.version)
-    if rollout.version < version or is_paused_by_operator(rollout) or _is_restarting(rollout):
+    is_unfinished = _is_restarting(rollout) or _is_catching_up(rollout)
+    if rollout.version < version or is_paused_by_operator(rollout) or is_unfinished:
         return RolloutInProgress()
     offline = {e.node for e in rollout.units if not e.online and e.version != e.wanted}
     if rollout.phase == "paused" or (rollout.phase == "done" and rollout.stranded):
@@ -91,6 +93,24 @@ def _is_restarting(rollout: RolloutView) -> bool:
     if rollout.phase != "done" or not rollout.fallback or rollout.stranded:
         return False
     return not _healthy_count(rollout) and any(e.online and not e.bad for e in rollout.units)
+
+
+def _is_catching_up(rollout: RolloutView) -> bool:
+    """Return whether a finished rollout has outdated replicas, and no failure to report first."""
+    if rollout.phase != "done" or rollout.stranded or stuck_replicas_problem(rollout):
+        return False
+    return bool(outdated_replicas(rollout))
+
+
+def outdated_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
+    """Return the replicas that are assigned the revision, but run an older one on an online device.
+
+    A replica that waits for its maintenance window is not assigned the revision yet. A device on
+    which the revision failed is reported as a failure instead.
+    """
+    failed = {each.node for each in failed_replicas(rollout)}
+    online = (each for each in rollout.units if each.online and each.node not in failed)
+    return tuple(each for each in online if 0 < each.version < each.wanted == rollout.version)
 
 
 def _healthy_count(rollout: RolloutView) -> int:

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow, Status
+from edge.ctl.apply import changeset
 from edge.ctl.deploy import planner, retries, watch
 from edge.ctl.deploy.planner import DeployRequest
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -17,7 +18,7 @@ from edge.rollout.shapes import Wave
 from tests.edge.ctl.deploy.test_watch import FakeHub
 from tests.edge.ctl.fleet.test_overview import REPLICA, findings, summarise, with_workloads
 from tests.support import builders as a
-from tests.support.rollout_samples import bad, proved, rollout_view
+from tests.support.rollout_samples import bad, proved, rollout_view, unit
 
 WEB = a.deployment("web", 2, rollout=a.rollout(), fallback=1)
 PARTIAL = rollout_view(proved(1), bad(2, wanted=2), phase="done")
@@ -129,3 +130,15 @@ def test_status_reports_a_failed_migration_as_a_failed_rollout():
 def test_finished_job_is_not_called_healthy():
     (line,) = rollout_text.format_replicas(rollout_view(proved(1, proved=False, state="done")))
     assert "healthy" not in line
+
+
+@pytest.mark.parametrize("online", [True, False])
+def test_an_old_revision_on_an_online_device_is_unfinished(online):
+    late = unit(2, wanted=2, online=online, reason="no space")
+    rollout = rollout_view(proved(1), late, phase="done")
+    fleet = SimpleNamespace(hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")))
+    draft = SimpleNamespace(plan=SimpleNamespace(name=REPLICA.deployment, is_new_version=False))
+    rows = FleetStatus(nodes=(), replicas=(replace(REPLICA, revision=1, wanted=2),))
+    assert changeset._is_unfinished(fleet, draft, rows) == online
+    text = " ".join(rollout_text.progress_log_lines(rollout))
+    assert ("done" not in text) == ("no space" in text) == online

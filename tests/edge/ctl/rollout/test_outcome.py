@@ -151,3 +151,9 @@ def test_status_and_doctor_report_blocked_devices(phase, action):
     assert not summarise(rollouts=rollouts).ok
     (finding,) = (each for each in findings(rollouts=rollouts) if each.subject == "rollouts")
     assert (finding.level, finding.advice) == ("problem", f"edgectl rollout {action} web")
+
+
+@pytest.mark.parametrize(("wanted", "expected"), [(2, RolloutInProgress()), (1, RolloutDone())])
+def test_a_reconnected_device_is_awaited_unless_its_window_is_closed(wanted, expected):
+    rollout = rollout_view(proved(1), unit(2, wanted=wanted), phase="done")
+    assert outcome.classify_rollout(rollout, 2) == expected
