@@ -85,6 +85,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     missing_secrets: tuple[str, ...] = ()
     unsealed_secrets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Maps each secret to the devices that lack its newest version."""
+    unapproved_devices: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """Maps each deployment with secrets to the devices that are not approved to receive them."""
     refused_logins: Mapping[str, str] = field(default_factory=dict)
     """Maps each registry that rejects the fleet's login to its error message."""
     voters: tuple[VoterStatus, ...] = ()
@@ -593,6 +595,10 @@ def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"secret {name} was not delivered to {_list_names(devices)}"
         otherwise = f"; if a removed key signed it: edgectl secret set {name} --from-file FILE"
         advice = f"edgectl secret sync{otherwise if fleet.documents else ''}"
+        not_approved = fleet.unapproved_devices.get(name.partition("/")[0], ())
+        if unapproved := [device for device in devices if device in not_approved]:
+            text += f"; not approved: {_list_names(unapproved)}"
+            advice = f"edgectl node approve NAME, if you recognise the device; then {advice}"
         yield problem_finding("secrets", text, advice)
 
 

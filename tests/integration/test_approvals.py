@@ -119,6 +119,24 @@ def test_only_yes_sends_a_secret_to_a_device_that_a_deploy_labels(shop):
     assert approved_scopes(device) == {""}
 
 
+def test_commands_report_the_secrets_of_a_new_device(shop):
+    join(shop, "farm")
+    shop.ec("secret", "set", "farm/pin", "--from-file", "-", given=b"7")
+    manifest = single_replica(shop, "farm", 'every = "*"\nsecrets = { pin = "/run/secrets/pin" }')
+    apply = ("apply", str(manifest.parent))
+    assert "approved farm" in shop.ec(*apply, "--yes").stderr
+    token = shop.ec("token", "create", "--site", "farm")
+    stray = shop.stage.join("stray", token.stdout)
+    shop.site.until("it reports", lambda: row("stray").reporting)
+    shop.ec(*apply, "--exit-code")
+    assert not approved_scopes(stray)
+    assert "not approved: stray" in shop.ec("doctor", code=1).stdout
+    output = shop.ec(*apply, "--yes", "--exit-code", code=2).stderr
+    assert "approved stray" in output
+    assert "farm/pin to stray" in output
+    shop.ec(*apply, "--yes", "--exit-code")
+
+
 def test_label_does_not_approve_a_suspicious_device(shop):
     device = join(shop, "late")
     with open_fleet() as fleet:

@@ -13,6 +13,7 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import trust
 from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
@@ -33,7 +34,8 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets import approval_prompt
 from edge.ctl.secrets.eligibility import FleetStatus
-from edge.documents import Document, Node, Tombstone
+from edge.ctl.secrets.sealed import OPERATOR_PREFIX
+from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.text_utils import join_truncated, pluralise
@@ -65,8 +67,26 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
         return (*changed, *(e for e in others if e.has_failed or e.plan.name in self.unfinished))
 
     @property
+    def secret_deliveries(self) -> tuple[PreparedDeploy, ...]:
+        """Return the unchanged deploys that approve a device or send it a secret."""
+        changed = self.changed_deploys
+        return tuple(
+            draft
+            for draft in self.drafts
+            if draft.secret_changes.newly_approved
+            or _device_secrets(draft.secret_changes.documents)
+            if draft not in changed
+        )
+
+    @property
     def count(self) -> int:
-        return sum(map(len, (self.changed_deploys, self.nodes, self.voter_changes, self.deletions)))
+        deploys = (*self.changed_deploys, *self.secret_deliveries)
+        return sum(map(len, (deploys, self.nodes, self.voter_changes, self.deletions)))
+
+
+def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
+    copies = (each for each in documents if isinstance(each, Secret) and not each.is_removed)
+    return [each for each in copies if not each.recipient.startswith(OPERATOR_PREFIX)]
 
 
 def compute_changes(  # noqa: PLR0913 - four are flags
@@ -175,6 +195,7 @@ def format_changes(change: ChangeSet) -> str:
     rows = fleet_setting_changes(change)
     for draft in change.changed_deploys:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
+    rows += [(e.plan.name, "secrets", "send to more devices") for e in change.secret_deliveries]
     rows += [(name, "wait", "the last rollout has not finished") for name in change.unfinished]
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
@@ -218,9 +239,25 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += [draft.deployment] if draft.plan.is_new_version else []
-    submission.submit_without_duplicates(opened, (*documents, *change.deletions))
+    _submit_and_report(opened, (*documents, *change.deletions))
     for voter_change in change.voter_changes:
         voter_changes.submit_remaining_steps(opened, voter_change, time_limit)
+
+
+def _submit_and_report(opened: Fleet, documents: Sequence[Document]) -> None:
+    """Submit documents, and print the devices that they approve and the secrets that they send."""
+    names = {device: each.member.name for device, each in opened.ledger.members.items()}
+    devices = (each.device for each in documents if isinstance(each, Node))
+    scopes_before = {device: trust.approvers(opened.ledger, device) for device in devices}
+    submission.submit_without_duplicates(opened, documents)
+    for device, scopes in scopes_before.items():
+        if trust.approvers(opened.ledger, device) - scopes:
+            terminal.print_message(f"approved {names[device]} ({device})")
+    recipients: dict[str, set[str]] = {}
+    for secret in _device_secrets(documents):
+        recipients.setdefault(secret.name, set()).add(names[secret.recipient])
+    for name, nodes in recipients.items():
+        terminal.print_message(f"sent secret {name} to {', '.join(sorted(nodes))}")
 
 
 def watch_deployments(

@@ -130,11 +130,8 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         counters=hub.get_rejection_counts(),
         missing_secrets=_missing_secrets(fleet.ledger),
         unsealed_secrets=_unsealed_secrets(devices),
-        voters=tuple(
-            voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
-            for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)
-            if f"voters/{site}" not in fleet.store.used_versions  # unverifiable, not absent
-        ),
+        unapproved_devices=_unapproved_devices(devices),
+        voters=_voters(fleet, rows),
         dns_sites=tuple(site for site, e in fleet.ledger.newest(SiteSettings).items() if e.dns),
         documents=tuple(fleet.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
@@ -144,6 +141,14 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         missed_deletions=review.missed_deletions,
         lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
         lapsed_revisions=dict(_lapsed_revisions(fleet)),
+    )
+
+
+def _voters(fleet: Fleet, rows: FleetStatus) -> tuple[voter_status.VoterStatus, ...]:
+    return tuple(
+        voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
+        for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)
+        if f"voters/{site}" not in fleet.store.used_versions  # unverifiable, not absent
     )
 
 
@@ -254,3 +259,14 @@ def _unsealed_secrets(holders: SecretEligibility) -> dict[str, tuple[str, ...]]:
             if lacking or excluded:
                 unsealed[full] = (*(devices[key].name for key in lacking), *excluded)
     return unsealed
+
+
+def _unapproved_devices(holders: SecretEligibility) -> dict[str, frozenset[str]]:
+    devices = holders.members.values()
+    return {
+        deployment.name: frozenset(
+            each.name for each in devices if holders.needs_approval(each, deployment.scope)
+        )
+        for deployment in holders.opened.permitted_deployments()
+        if recipients.secret_names(deployment)
+    }
