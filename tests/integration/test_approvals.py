@@ -3,6 +3,7 @@
 The hub is real, and the devices are fake. Each test has a device at a site of the same name.
 """
 
+import re
 import time
 
 import pytest
@@ -135,6 +136,8 @@ def test_commands_report_the_secrets_of_a_new_device(shop):
     assert "approved stray" in output
     assert "farm/pin to stray" in output
     shop.ec(*apply, "--yes", "--exit-code")
+    identity = re.search(r"v-[0-9a-f]+", token.stderr)[0]
+    assert "farm/pin: rotate" in shop.ec("token", "revoke", identity, "--yes").stderr
 
 
 def test_label_does_not_approve_a_suspicious_device(shop):

@@ -12,18 +12,16 @@ from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.fleet.revocations import build_next_revocation_list, print_rotation_advice
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status, move_checks, move_progress
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
 from edge.ctl.rollout.move_progress import MoveTracker
-from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
 from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume
-from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
 from edge.trust import approvals
 
@@ -234,16 +232,9 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         fleet.fetch("secret/")
         identities = tuple(devices.values())
         fleet.submit(build_next_revocation_list(fleet, devices=identities))
-        held = _secrets_held_by(fleet, set(identities))
-        logins = registry_logins.registries_in_secrets(fleet, held)
-    for name in devices:
-        terminal.print_message(f"{name}: revoked")
-    if held := [each for each in held if not access.is_login_secret_name(each)]:
-        terminal.print_message(f"the revoked device held {', '.join(held)}: rotate these secrets")
-    for each in logins:
-        command = error_responses.login_command(each)
-        advice = f"change the password at the registry, then {command}"
-        terminal.print_message(f"the revoked device held the login for {each}: {advice}")
+        for name in devices:
+            terminal.print_message(f"{name}: revoked")
+        print_rotation_advice(fleet, set(identities))
 
 
 def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:
@@ -458,7 +449,3 @@ def _submit(fleet: Fleet, documents: list[Node], result: Callable[[Node], str]) 
         fleet.submit(*documents)
     for document in documents:
         terminal.print_message(f"{document.name}: {result(document)}")
-
-
-def _secrets_held_by(fleet: Fleet, devices: set[str]) -> list[str]:
-    return sorted(name for name, held in fleet.ledger.secrets.items() if devices & held.keys())

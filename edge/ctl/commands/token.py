@@ -11,13 +11,13 @@ from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.fleet import approval, join_command
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.fleet.revocations import build_next_revocation_list, print_rotation_advice
 from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
-from edge.documents import Node, Voucher
+from edge.documents import Member, Node, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
 from edge.text_utils import pluralise
@@ -158,8 +158,10 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
+        fleet.fetch("secret/")
         fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
         terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
+        print_rotation_advice(fleet, {device})
     return document
 
 
@@ -198,8 +200,18 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and the {devices} it admitted?", abort=True, err=True)
+        fleet.fetch("secret/")
+        admitted = _admitted_devices(fleet, identity)
         fleet.submit(build_next_revocation_list(fleet, vouchers=(identity,)))
-    terminal.print_message(f"revoked token {identity} and {devices}")
+        terminal.print_message(f"revoked token {identity} and {devices}")
+        print_rotation_advice(fleet, admitted)
+
+
+def _admitted_devices(fleet: Fleet, identity: str) -> set[str]:
+    """Return the IDs of the devices that joined with a token, even if it cannot be verified."""
+    rejected = (each.document for each in fleet.rejected.values())
+    members = (*(each.member for each in fleet.ledger.members.values()), *rejected)
+    return {e.device for e in members if isinstance(e, Member) and e.voucher == identity}
 
 
 def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:

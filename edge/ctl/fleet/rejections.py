@@ -113,6 +113,8 @@ def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, n
     verdict, document = rejection.verdict, rejection.document
     if (verdict.kind, verdict.reason) in EXPECTED_REJECTIONS:
         return ""
+    if isinstance(document, Node) and _is_revoked(document.device, rejected, ledger):
+        return ""
     if rejection.is_lapsed and is_obsolete(document, rejected, ledger, now):
         return ""
     if isinstance(document, Member) and verdict.reason == "unknown-voucher":
@@ -123,6 +125,14 @@ def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, n
     return (
         f"rejected {format_title(rejection.document)} from the hub: {explain_rejection(rejection)}"
     )
+
+
+def _is_revoked(device: str, rejected: Rejections, ledger: Ledger) -> bool:
+    """Return whether a device is revoked, even if this machine never accepted its enrolment."""
+    enrolment = None if device in ledger.members else rejected.get(f"member/{device}")
+    if enrolment and isinstance(member := enrolment.document, Member):
+        return member.voucher in ledger.closed or ledger.is_revoked(device)
+    return ledger.is_revoked(device)
 
 
 def explain_rejection(rejection: Rejection) -> str:

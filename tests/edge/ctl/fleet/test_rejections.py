@@ -109,3 +109,13 @@ def test_only_an_authentic_newest_revision_counts_as_unverified(ledger):
     assert unverified(rejected) == newer
     accept(ledger, a.deployment("web", 4))
     assert not unverified(rejected)
+
+
+@pytest.mark.parametrize("device", [N1, N2], ids=["known", "unknown"])
+def test_the_settings_of_a_revoked_device_cause_no_warning(ledger, device):
+    verdict = trust.Refused(kind="node", reason="out-of-scope", problem="beyond the scope")
+    settings = rejections.Rejection(verdict=verdict, document=a.node(device))
+    assert rejections.format_warning(settings, {}, ledger, a.NOW)
+    accept(ledger, a.revocation(vouchers=(a.voucher().id,)))
+    rejected = reject(ledger, a.signed(a.member(N2)))
+    assert not rejections.format_warning(settings, rejected, ledger, a.NOW)
