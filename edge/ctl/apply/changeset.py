@@ -38,6 +38,7 @@ from edge.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
 from edge.manifest import Manifest
+from edge.rollout import windows
 from edge.text_utils import join_truncated, pluralise
 
 
@@ -129,18 +130,24 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         nodes=nodes,
         voter_changes=new_voters,
         deletions=pruned,
-        unfinished=tuple(each.plan.name for each in drafts if _is_unfinished(opened, each, rows)),
+        unfinished=tuple(each.plan.name for each in drafts if is_unfinished(opened, each, rows)),
     )
 
 
-def _is_unfinished(opened: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
+def is_unfinished(opened: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
+    """Return whether an online device is still updating to an unchanged revision."""
     replicas = (row for row in rows.replicas if row.deployment == draft.plan.name)
     if draft.plan.is_new_version or not any(row.revision < row.wanted for row in replicas):
         return False
     rollout, _ = opened.hub.get_rollout_status(draft.plan.name)
     if rollout is None or rollout.phase == "waiting" or outcome.is_paused_by_operator(rollout):
         return False
-    return bool(outcome.outdated_replicas(rollout))
+    outdated = outcome.outdated_replicas(rollout)
+    window = draft.deployment.rollout.window if draft.deployment.rollout else None
+    if window is None:
+        return bool(outdated)
+    # A device that receives its assignment too late waits for the next window, without a reason.
+    return any(each.reason or windows.is_open(window, opened.now(), each.node) for each in outdated)
 
 
 def _request(

@@ -215,7 +215,7 @@ def _revision(
     return str(row.version), signed_at, signer, workloads, images.get(row.version, ""), note
 
 
-def _phase(rollout: RolloutView) -> str:
+def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special case
     if rollout.phase == "paused":
         return "paused by an operator" if is_paused_by_operator(rollout) else "paused"
     if rollout.phase == "going-back":

@@ -137,8 +137,10 @@ def test_an_old_revision_on_an_online_device_is_unfinished(online):
     late = unit(2, wanted=2, online=online, reason="no space")
     rollout = rollout_view(proved(1), late, phase="done")
     fleet = SimpleNamespace(hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")))
-    draft = SimpleNamespace(plan=SimpleNamespace(name=REPLICA.deployment, is_new_version=False))
+    draft = SimpleNamespace(
+        deployment=WEB, plan=SimpleNamespace(name=REPLICA.deployment, is_new_version=False)
+    )
     rows = FleetStatus(nodes=(), replicas=(replace(REPLICA, revision=1, wanted=2),))
-    assert changeset._is_unfinished(fleet, draft, rows) == online
+    assert changeset.is_unfinished(fleet, draft, rows) == online
     text = " ".join(rollout_text.progress_log_lines(rollout))
     assert ("done" not in text) == ("no space" in text) == online

@@ -76,7 +76,7 @@ def test_operator_pause_omits_the_reason():
 )
 def test_every_phase_has_a_label(changes, fragment):
     """An unknown phase from a newer hub is shown unchanged."""
-    assert fragment in rollout_text.format_summary(rollout_view(**changes))
+    assert fragment in rollout_text.format_summary(rollout_view(unit(1), **changes))
 
 
 @pytest.mark.parametrize("phase", ["failed", "aborted"])
