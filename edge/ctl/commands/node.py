@@ -12,13 +12,14 @@ from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.fleet.revocations import build_next_revocation_list, print_rotation_advice
+from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status, move_checks, move_progress
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
 from edge.ctl.rollout.move_progress import MoveTracker
+from edge.ctl.secrets.rotation_advice import print_rotation_advice
 from edge.documents import Node, Scheduling
 from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume

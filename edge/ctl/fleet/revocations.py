@@ -1,4 +1,4 @@
-"""Builds the next version of the fleet's revocation list, and lists the secrets to rotate."""
+"""Builds the next version of the fleet's revocation list."""
 
 from contextlib import suppress
 
@@ -8,9 +8,7 @@ from edge import trust
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.secrets import registry_logins
 from edge.documents import Revocation
-from edge.registry import access, error_responses
 from edge.trust import Accepted
 
 
@@ -27,18 +25,6 @@ def build_next_revocation_list(
         devices=tuple(sorted(fleet.ledger.gone.union(devices))),
         vouchers=tuple(sorted(fleet.ledger.closed.union(vouchers))),
     )
-
-
-def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
-    """Print which of the fetched secrets and registry logins revoked devices can still read."""
-    held = sorted(name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys())
-    subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
-    if secrets := [name for name in held if not access.is_login_secret_name(name)]:
-        terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
-    for registry in registry_logins.registries_in_secrets(fleet, held):
-        command = error_responses.login_command(registry)
-        advice = f"change the password at the registry, then {command}"
-        terminal.print_message(f"{subject} held the login for {registry}: {advice}")
 
 
 def _adopt_rejected_list(fleet: Fleet) -> None:

@@ -1,0 +1,18 @@
+"""Lists the secrets to rotate after devices are revoked."""
+
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.ctl.secrets import registry_logins
+from edge.registry import access, error_responses
+
+
+def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
+    """Print which of the fetched secrets and registry logins revoked devices can still read."""
+    held = sorted(name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys())
+    subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
+    if secrets := [name for name in held if not access.is_login_secret_name(name)]:
+        terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
+    for registry in registry_logins.registries_in_secrets(fleet, held):
+        command = error_responses.login_command(registry)
+        advice = f"change the password at the registry, then {command}"
+        terminal.print_message(f"{subject} held the login for {registry}: {advice}")
