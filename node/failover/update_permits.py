@@ -15,6 +15,7 @@ from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
+from node.device.disk_space import DISK_FULL_PROBLEM
 from node.rollout import budget_messages, limits, update_permits
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits
@@ -80,6 +81,8 @@ class UpdatePermitExchange(Struct, kw_only=True):
 
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
+            if any(each.kind == DISK_FULL_PROBLEM for each in self.agent.problems.current()):
+                return f"{WAITING_FOR_IMAGE_REASON}; the device's disk is full"
             return WAITING_FOR_IMAGE_REASON
         return self.permits.outcome.waits.get(slot, update_permits.WAITING_FOR_PERMIT_STATUS)
 

@@ -20,7 +20,7 @@ from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
 from edge.documents import Node
 from edge.text_utils import join_truncated
 
-APPROVE_DEVICES_HINT = "if the devices are yours, add --yes, or run `edgectl node approve` for each"
+APPROVE_DEVICES_HINT = "if the devices are yours, run `edgectl node approve` for each, or add --yes"
 
 
 def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:

@@ -10,6 +10,7 @@ from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.containers import container_spec
 from node.desired.observed import ObservedState
+from node.device.disk_space import DISK_FULL_PROBLEM
 from node.failover.loop import MAX_INBOX_SIZE, FailoverLoop
 from node.failover.update_permits import WAITING_FOR_IMAGE_REASON
 from node.rollout import budget_messages
@@ -130,6 +131,8 @@ def test_permit_is_requested_only_once_images_are_pulled(start: Start) -> None:
     add_neighbour(site)
     site.step()
     assert site.status()["switches"] == {SLOT: WAITING_FOR_IMAGE_REASON}
+    site.agent.problems.report(DISK_FULL_PROBLEM, "no block is free", "")
+    assert "disk" in site.status()["switches"][SLOT]
     assert announced_intent(site) == UpdateIntent()
     runs(site, {SLOT: 1})
     site.step()
