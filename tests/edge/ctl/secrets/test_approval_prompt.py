@@ -30,4 +30,4 @@ def test_without_a_terminal_only_yes_approves(capsys):
     assert not approval_prompt.make_approval_prompt([row], is_yes=False)([device()])
     text = capsys.readouterr().err
     assert N1.id in text
-    assert "these devices get no secrets: if the devices are yours, add --yes" in text
+    assert text.index("edgectl node approve") < text.index("--yes")
