@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.lab import podman
 from tests.integration.test_handover import add_operator, set_secret
 from tests.support import builders, labs, manual_node
 from tests.support.labs import wait
@@ -60,7 +61,8 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
 
         join = folder / "join.toml"
         join.write_text(anna.edgectl("token", "create", "--site", "a").stdout)
-        with manual_node.manual_device(lab, "n4", "new", join) as new:
+        hooks = str(podman.hooks_dir(lab.layout.machine("n4")))
+        with manual_node.manual_device(lab, "n4", "new", join, EDGE_NODE_HOOKS=hooks) as new:
 
             def recognised():
                 stored = new.state / "documents"
