@@ -17,7 +17,9 @@ def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def pair(tmp_path: Path) -> Iterator[Pair]:
+def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
+    """A pair that is scanned as on a disk, even if the test run keeps `tmp_path` in memory."""
+    monkeypatch.setattr(scanner, "_tmpfs_devices", set)
     with pair_in(tmp_path, command=None) as pair:
         yield pair
 
