@@ -108,7 +108,6 @@ def test_a_build_cancelled_between_steps_leaves_no_working_container(build, podm
             raise KeyboardInterrupt
 
     monkeypatch.setattr(engine.terminal, "print_message", interrupt)
-    monkeypatch.setattr(engine.cancellation, "CLEANUP_TIMEOUT", 120.0)  # for a busy machine
     with pytest.raises(KeyboardInterrupt):
         build(Build(context=".", inline=f"FROM {BASE_IMAGE}\nCOPY hello /\nRUN sleep 1000\n"))
     assert not podman_box.run(podman.program, "ps", "--all", "--external", "--quiet").strip()
