@@ -1,7 +1,8 @@
 """The agent: holds the device's desired state and keeps it on disk.
 
 It has no event loop and does not call Podman. `receive` takes a message from the hub, and
-`replicas` returns what should run. Every change is written to disk before the device acts on it.
+`replicas` returns what should run. Every change is written to disk before the device acts on it,
+except a stop or deletion that cannot be written (`node.desired.pending_stops`).
 `node.desired.receiver` stores the hub's signed documents, and `node.desired.report` builds the
 status report.
 """
