@@ -20,7 +20,7 @@ from edge.api.deployments import RolloutRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeProgress
-from edge.ctl.deploy import retries
+from edge.ctl.deploy.planning import retries
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.net import dns_status
 from edge.ctl.output import tables

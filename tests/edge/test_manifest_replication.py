@@ -6,7 +6,9 @@ from msgspec.structs import replace
 from edge import manifest, revision_diff
 from edge.ctl.apply import export
 from edge.ctl.commands import scale
-from edge.ctl.deploy import compatible_copy, downgrade, overrides
+from edge.ctl.deploy import compatible_copy
+from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.planning import overrides
 from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, ManifestError
 from edge.model.replication import Replicate

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from edge.ctl.deploy import impact
-from edge.ctl.deploy import plan as plans
-from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy.previews import impact
+from edge.ctl.deploy.previews import plan as plans
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.documents import Deployment
 from edge.model import MIB, Workload
 from edge.names import NodeName, SiteName, Slot

@@ -18,15 +18,10 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import (
-    images,
-    manifests,
-    planner,
-    rotation_watch,
-    submission,
-    watch,
-)
-from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy import manifests, rotation_watch, submission, watch
+from edge.ctl.deploy.loading import images
+from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal

@@ -15,7 +15,8 @@ from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.build import inputs
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
-from edge.ctl.deploy import kubernetes, manifests
+from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import kubernetes
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.ctl.output import terminal

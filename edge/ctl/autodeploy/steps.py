@@ -15,8 +15,9 @@ from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.workers import Send
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import deployed_reading, manifests, rotation_watch, submission
-from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy import manifests, rotation_watch, submission
+from edge.ctl.deploy.loading import deployed_reading
+from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home.keys import OperatorKey
 from edge.ctl.logs import selection

@@ -12,7 +12,7 @@ from edge.bundles.writer import BundleWriter
 from edge.ctl.build import hub_images, registry_copy
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.build.upload import PUSH_ADVICE
-from edge.ctl.deploy import images
+from edge.ctl.deploy.loading import images
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar
 from edge.ctl.secrets import registry_logins

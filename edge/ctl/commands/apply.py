@@ -13,14 +13,10 @@ from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import (
-    data_warnings,
-    deployed_reading,
-    evictions,
-    local_folders,
-    overrides,
-    submission,
-)
+from edge.ctl.deploy import submission
+from edge.ctl.deploy.loading import deployed_reading, local_folders
+from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.previews import data_warnings, evictions
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (

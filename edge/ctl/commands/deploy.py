@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from edge.ctl import options
-from edge.ctl.deploy import default_file
+from edge.ctl.deploy.loading import default_file
 from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
@@ -140,7 +140,8 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
     On a terminal, it shows the effects and asks for confirmation first. While a device still
     reports a deleted deployment, this signs the deletion again.
     """
-    from edge.ctl.deploy import network_policy, watch
+    from edge.ctl.deploy import watch
+    from edge.ctl.deploy.previews import network_policy
     from edge.ctl.fleet import countersigning
     from edge.ctl.fleet.fleet import open_fleet
     from edge.ctl.output.exits import not_found

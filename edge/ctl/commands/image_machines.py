@@ -9,7 +9,7 @@ import click
 from msgspec.structs import replace
 
 from edge import manifest
-from edge.ctl.deploy import images
+from edge.ctl.deploy.loading import images
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal

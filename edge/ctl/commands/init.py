@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from edge import manifest
-from edge.ctl.deploy import default_file, images, scaffold
+from edge.ctl.deploy.loading import default_file, images, scaffold
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.options import GlobalOptions, global_options

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy import planner, reattach, submission, watch
+from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy.planning import planner, reattach
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.options import (

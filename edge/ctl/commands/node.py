@@ -8,7 +8,8 @@ import click
 
 from edge import placement
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import evictions, watch
+from edge.ctl.deploy import watch
+from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import default_file
+from edge.ctl.deploy.loading import default_file
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
@@ -23,8 +23,8 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError
 
 if TYPE_CHECKING:
-    from edge.ctl.deploy.plan import DeployPlan
-    from edge.ctl.deploy.planner import PreparedDeploy
+    from edge.ctl.deploy.planning.planner import PreparedDeploy
+    from edge.ctl.deploy.previews.plan import DeployPlan
 
 EXIT_CODE_CHANGED = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
@@ -57,7 +57,7 @@ def plan(
     with errors_exit_as_failure(exit_code=exit_code):
         file, compose = default_file.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        from edge.ctl.deploy import data_warnings, download_sizes, plan_text
+        from edge.ctl.deploy.previews import data_warnings, download_sizes, plan_text
 
         fleet.requested_scope = scope
         drafts, settings = _plan_drafts(fleet, file, compose)
@@ -86,7 +86,7 @@ def diff(
     with errors_exit_as_failure(exit_code=exit_code):
         file, compose = default_file.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        from edge.ctl.deploy import plan_text
+        from edge.ctl.deploy.previews import plan_text
 
         drafts, settings = _plan_drafts(fleet, file, compose)
         plans = [each.plan for each in drafts]
@@ -105,7 +105,7 @@ def _plan_drafts(
     fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
-        from edge.ctl.deploy import deployed_reading
+        from edge.ctl.deploy.loading import deployed_reading
 
         compose = deployed_reading.with_lookup(fleet, compose)
         manifest_folder = folder.read_manifest_folder(file, compose)

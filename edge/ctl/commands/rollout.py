@@ -10,8 +10,9 @@ import msgspec
 
 from edge import secret_rotation
 from edge.ctl.build import origins
-from edge.ctl.deploy import overrides, planner, rotation_watch, submission, undo, watch
-from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy import rotation_watch, submission, watch
+from edge.ctl.deploy.planning import overrides, planner, undo
+from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options

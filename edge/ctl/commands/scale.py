@@ -14,8 +14,10 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.api.deployments import Status
 from edge.ctl.apply import export
-from edge.ctl.deploy import data_warnings, overrides, planner, submission, watch
-from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy.planning import overrides, planner
+from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal

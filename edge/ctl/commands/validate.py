@@ -7,7 +7,7 @@ import click
 from msgspec import Struct
 
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import default_file
+from edge.ctl.deploy.loading import default_file
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode, exit_code_for

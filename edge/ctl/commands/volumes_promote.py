@@ -9,8 +9,9 @@ from msgspec.structs import replace
 
 from edge import units
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import planner, reattach, submission, watch
-from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy.planning import planner, reattach
+from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found

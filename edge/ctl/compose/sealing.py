@@ -2,7 +2,7 @@
 
 This runs after translation; a guess rejects no file. A value that cannot become a secret without
 changing what the program sees stays in the manifest, with a warning. These secrets are optional:
-`edge.ctl.deploy.plaintext` reverts them to plain text for devices that cannot receive them.
+`edge.ctl.deploy.fitting.plaintext` reverts them to plain text for devices that cannot receive them.
 """
 
 import posixpath

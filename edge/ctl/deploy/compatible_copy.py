@@ -5,7 +5,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from edge import documents, envelope
-from edge.ctl.deploy import downgrade
+from edge.ctl.deploy.fitting import downgrade
 from edge.documents import Deployment, compatible, schemas
 from edge.errors import ConfigError, WireError
 

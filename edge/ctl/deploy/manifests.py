@@ -20,27 +20,20 @@ from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images, origins
 from edge.ctl.compose import readings
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import (
+from edge.ctl.deploy.fitting import (
     compose_fitting,
-    deployed_reading,
     downgrade,
     empty_volumes,
     host_labels,
-    images,
-    job_timeouts,
     kept_volumes,
-    kubernetes,
-    local_folders,
-    overrides,
-    planner,
-    seed_plan,
     swarm_fitting,
-    unverified,
-    wave_resolution,
 )
-from edge.ctl.deploy.images import ManifestImages
-from edge.ctl.deploy.plan import DeployPlan, without_compose_defaults
-from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy.loading import deployed_reading, images, kubernetes, local_folders
+from edge.ctl.deploy.loading.images import ManifestImages
+from edge.ctl.deploy.planning import overrides, planner, unverified, wave_resolution
+from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy.previews import job_timeouts, seed_plan
+from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
@@ -355,7 +348,7 @@ def _keep_releases_and_scope(
     """
     rejected, problems = opened.unverified_deployment(request.name), []
     if request.origins or (rejected and rejected.origins):
-        from edge.ctl.deploy import released_images  # most manifests have no deploy keys
+        from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
 
         request, problem = released_images.with_released_images(opened, request)
         problems.append(problem)
@@ -485,7 +478,7 @@ def _without_unsupported_archives(
     """Return a Compose request without large folders, if some machine cannot transfer them."""
     if not (request.is_compose and any(each.folder_images for each in request.workloads)):
         return request
-    from edge.ctl.deploy import archive_fallback  # rarely needed
+    from edge.ctl.deploy.fitting import archive_fallback  # rarely needed
 
     if downgrade.is_forced(os.environ):
         return archive_fallback.without_archives(request, f"{downgrade.FORCED_SETTING} is set")
@@ -522,7 +515,7 @@ def _apply_fallback(
     """
     if not request.optional_secrets:
         return request
-    from edge.ctl.deploy import plaintext  # only for some Compose files
+    from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
 
     before = opened.ledger.deployments.get(request.name)
     scope = handover.target_scope_name(opened, request.name)

@@ -7,7 +7,7 @@ from functools import partial
 from edge import secret_rotation
 from edge.api.deployments import Status
 from edge.ctl.deploy import watch
-from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.watch import LONG_POLL_SECONDS, LongPoller, timed_out
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.api import HubClient

@@ -6,9 +6,10 @@ from collections.abc import Iterable
 import click
 
 from edge.ctl.build import hub_images
-from edge.ctl.deploy import compatible_copy, data_warnings, network_policy, plan_text
-from edge.ctl.deploy.plan import ReplicaChange
-from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.deploy import compatible_copy
+from edge.ctl.deploy.planning.planner import PreparedDeploy
+from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
+from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.ctl.build import engine, hub_images
 from edge.ctl.build.local_images import LocalImage
-from edge.ctl.deploy import image_defaults, images
+from edge.ctl.deploy.loading import image_defaults, images
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode

@@ -4,9 +4,10 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge.ctl.deploy import planner, submission, undo, wave_resolution
-from edge.ctl.deploy.planner import DeployRequest
-from edge.ctl.deploy.wave_resolution import RolloutDevice
+from edge.ctl.deploy import submission
+from edge.ctl.deploy.planning import planner, undo, wave_resolution
+from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.current_revision import CurrentRevision

@@ -11,7 +11,7 @@ import msgspec
 from edge.blobs import deltas, image_index, packs
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache
-from edge.ctl.deploy.download_sizes import ESTIMATE_LEVEL
+from edge.ctl.deploy.previews.download_sizes import ESTIMATE_LEVEL
 from edge.ctl.home import contexts
 from edge.ctl.output import progress_bar, terminal
 from edge.documents.upgrades import Release

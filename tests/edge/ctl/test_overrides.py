@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.ctl.deploy import overrides
+from edge.ctl.deploy.planning import overrides
 from edge.documents import Scope
 from edge.model import Hours, Run, Scale
 from edge.rollout import replacement

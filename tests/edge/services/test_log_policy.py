@@ -2,11 +2,12 @@
 
 import pytest
 
-from edge.ctl.deploy import downgrade, network_policy
+from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.previews import network_policy
 from edge.documents import schemas
 from edge.rollout import replacement
 from edge.services import log_policy
-from tests.edge.ctl.deploy.test_network_policy import call_lines
+from tests.edge.ctl.deploy.previews.test_network_policy import call_lines
 from tests.edge.test_manifest_sections import refusal, workload
 from tests.support import compose_files
 from tests.support.services import fleet

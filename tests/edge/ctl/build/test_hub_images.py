@@ -7,8 +7,8 @@ from edge import manifest, revision_diff
 from edge.api.nodes import FactsRow, NodeRow
 from edge.ctl.apply import export
 from edge.ctl.build import hub_images
-from edge.ctl.deploy import downgrade
 from edge.ctl.deploy.compatible_copy import add_copy
+from edge.ctl.deploy.fitting import downgrade
 from edge.documents import compatible, schemas
 from tests.support import builders as a
 

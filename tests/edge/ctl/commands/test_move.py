@@ -5,7 +5,8 @@ The devices only send reports, and answer remote calls from a table.
 
 import pytest
 
-from edge.ctl.deploy import reattach, watch
+from edge.ctl.deploy import watch
+from edge.ctl.deploy.planning import reattach
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
 from edge.model import Volume, VolumeStatus

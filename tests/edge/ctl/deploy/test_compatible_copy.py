@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.deploy.compatible_copy import add_copy
-from edge.ctl.deploy.plan import is_revision_unchanged
+from edge.ctl.deploy.previews.plan import is_revision_unchanged
 from edge.documents import compatible, schemas
 from edge.model.folders import FolderEntry, Mount
 from tests.support import builders as a

@@ -1,6 +1,6 @@
 """A deploy that would replace an unrelated deployment of the same name."""
 
-from edge.ctl.deploy import data_warnings
+from edge.ctl.deploy.previews import data_warnings
 from edge.model import Volume
 from tests.support import builders as a
 from tests.support.deploy_plans import version

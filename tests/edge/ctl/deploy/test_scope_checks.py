@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy import planner, port_conflicts
+from edge.ctl.deploy.planning import planner, port_conflicts
 from edge.documents import Scope
 from edge.errors import TrustError
 from tests.support import builders as a

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from edge import manifest
 from edge.ctl.apply import export
-from edge.ctl.deploy import downgrade, image_defaults
+from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.loading import image_defaults
 from edge.ctl.output import toml
 from edge.ctl.registry.indexes import OciHealthcheck, OciStartupConfig
 from edge.documents import schemas

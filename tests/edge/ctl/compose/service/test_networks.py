@@ -4,7 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from edge.ctl.deploy import downgrade, network_policy
+from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.previews import network_policy
 from edge.ctl.net import services
 from edge.documents import schemas
 from edge.rollout import replacement

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy import downgrade
+from edge.ctl.deploy.fitting import downgrade
 from edge.documents import schemas
 from edge.placement import substitution
 from tests.support import builders

@@ -1,0 +1,46 @@
+"""Labels the devices that a stack file names with ``node.hostname``, as ``--on`` does."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from edge.ctl.compose.selection import NODE_LABEL
+from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.fleet import approval
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.model import Workload
+
+
+def with_host_labels(
+    opened: Fleet, rows: FleetStatus, requests: Iterable[DeployRequest], *, can_approve: bool
+) -> FleetStatus:
+    """Request the label ``node=NAME`` for each named device that can get it without an error.
+
+    A device's first label also approves it, which needs ``can_approve``. The constraint for any
+    other device is dropped later, with a warning.
+    """
+    placements = (each for request in requests for each in request.swarm.values())
+    named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
+    if not named or opened.local_operator.scope.name:
+        return rows
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    seen, now = opened.store.first_seen, opened.now()
+    labels = dict(rows.labels)
+    for device in approval.list_enrolled_devices(opened.ledger):
+        if device.name not in named or NODE_LABEL in device.labels:
+            continue
+        if device.node is not None or (
+            can_approve and not approval.bulk_approval_blocker(device, opened.ledger, seen, now)
+        ):
+            labels[device.name] = {NODE_LABEL: device.name, **labels.get(device.name, {})}
+    return replace(rows, labels=labels)
+
+
+def without_unused_labels(
+    proposed: FleetStatus, original: FleetStatus, workloads: Iterable[Workload]
+) -> FleetStatus:
+    """Undo `with_host_labels` for each device that none of the fitted workloads requires."""
+    required = {each.require.get(NODE_LABEL) for each in workloads}
+    kept = {name: labels for name, labels in proposed.labels.items() if name in required}
+    return replace(original, labels={**original.labels, **kept})

@@ -1,0 +1,160 @@
+"""Prepares a revision that moves a replica to another device, such as the one with its volume.
+
+A device stops running a replica only on an operator's signed instruction. So the current revision
+is signed again, unchanged except for that one move. After a rollback, that is the rollback target.
+"""
+
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from edge import placement
+from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout import current_revision
+from edge.ctl.rollout.current_revision import CurrentRevision
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import Load, data_moves, locality
+from edge.placement.left_behind import LeftBehindVolume
+
+
+def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> PreparedDeploy:
+    """Return an unsigned revision that moves a replica back to the device with its volume.
+
+    Raises `CommandExit` if the replica would not move.
+    """
+    name = deployment_of(volume.slot)
+    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
+    deployment = current_revision.fetch_current(opened, opened.ledger.deployments[name]).effective
+    rows = planner.fetch_fleet_state(opened, name, deployment.workloads)
+    problem = f"cannot reattach {volume.name}"
+    users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
+    if any(data_moves.replication_settings(deployment, each) for each in users):
+        why = f"{volume.slot} is replicated, so it would bring its current data along"
+        advice = (
+            f"to set the data on {volume.runs_on} aside, although it may be newer,"
+            f" run `edgectl volumes promote {volume.name} --from ID` (see `edgectl volumes`)"
+        )
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+    return prepare_reassignment(opened, rows, volume.slot, volume.node, problem)
+
+
+def prepare_reassignment(
+    opened: Fleet, rows: FleetStatus, slot: str, node: str, problem: str
+) -> PreparedDeploy:
+    """Return an unsigned revision that assigns a replica to ``node``, and copies no data.
+
+    If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
+    """
+    newest = opened.ledger.deployments[deployment_of(slot)]
+    progress = current_revision.fetch_current(opened, newest)
+    current = progress.effective
+    if progress.is_rolled_back:
+        planner.fetch_fleet_state(opened, current.name, current.workloads)  # for its secrets
+        basis = f"the new revision is based on revision {current.version}"
+        terminal.print_message(f"revision {newest.version} was rolled back, so {basis}")
+    elif not progress.is_done:
+        _require_no_rollout(rows, progress, problem)
+    revision = opened.store.next_document_version(current.stream)
+
+    def add_request(workload: Workload) -> Workload:
+        if workload.name != workload_of(slot):
+            return workload
+        return locality.with_replica_move_request(workload, slot, node, revision)
+
+    slots = [row.slot for row in rows.replicas if row.deployment == current.name]
+    rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
+    draft = _prepare_revision(opened, rows, current, add_request)
+    places = {change.slot: change.node for change in draft.plan.changes}
+    if places.get(Slot(slot)) != node:
+        state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; nothing was changed")
+    return draft
+
+
+def prepare_data_move(
+    opened: Fleet, rows: FleetStatus, unit: Sequence[str], node: str
+) -> PreparedDeploy:
+    """Return an unsigned revision that asks a device to move replicas and their data to ``node``.
+
+    ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
+    """
+    current = opened.ledger.deployments[deployment_of(unit[0])]
+    problem = f"cannot move {unit[0]} to {node}"
+    _require_no_rollout(rows, current_revision.fetch_current(opened, current), problem)
+    terms = {row.slot: row.term for row in rows.replicas if row.wanted}
+
+    def add_requests(workload: Workload) -> Workload:
+        for slot in unit if current.together else unit[:1]:
+            if workload.name == workload_of(slot):
+                workload = data_moves.with_move_request(workload, slot, node, terms[slot])
+        return workload
+
+    rows = _with_secret_recipient(rows, unit, node)
+    draft = _prepare_revision(opened, rows, current, add_requests)
+    for secret, denied in sorted(draft.secret_changes.denied.items()):
+        if node in denied:
+            state = f"{node} cannot receive secret {secret}: {denied[node]}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}")
+    return draft
+
+
+def _require_no_rollout(rows: FleetStatus, progress: CurrentRevision, problem: str) -> None:
+    name = progress.newest.name
+    revision = progress.newest.version
+    if not any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
+        return
+    state = "is still rolling out"
+    advice = f"let it finish (see `edgectl rollout status {name}`)"
+    if progress.is_rolled_back:
+        state = "was rolled back"
+        advice = f"run `edgectl rollout undo {name}`"
+    elif not progress.is_done:
+        advice += f" or run `edgectl rollout abort {name}`"
+    why = f"revision {revision} {state}; {advice}, then repeat this command"
+    raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}")
+
+
+def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -> FleetStatus:
+    """List replicas on ``node`` too, unassigned, so that their secrets are encrypted for it."""
+    arriving = (replace(row, node=node, wanted=0) for row in rows.replicas if row.slot in slots)
+    return replace(rows, replicas=(*rows.replicas, *arriving))
+
+
+def _prepare_revision(
+    opened: Fleet,
+    rows: FleetStatus,
+    current: Deployment,
+    add_request: Callable[[Workload], Workload],
+) -> PreparedDeploy:
+    request = DeployRequest(
+        name=current.name,
+        workloads=tuple(map(add_request, map(locality.without_move_requests, current.workloads))),
+        together=current.together,
+        origins=current.origins,
+        # Without a revision to fall back to, it applies at once instead of in waves.
+        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
+        is_forced=True,  # a device retries a failed move only for a newer revision
+    )
+    return planner.prepare_deploy(opened, request, rows, is_dry=False)
+
+
+def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:
+    """Return why a replica cannot be scheduled on a device."""
+    load, deployment = Load(), draft.deployment
+    scheduling = draft.impact_input.nodes[node].scheduling
+    if scheduling != "active":
+        return f"the device is {scheduling}, so run `edgectl node uncordon {node}` first"
+    for other, held in draft.impact_input.others.items():
+        if held.node == node:
+            load.add(other, held.workload)
+    workloads = {each.name: each for each in deployment.workloads}
+    ask = placement.ask(deployment, workloads[workload_of(slot)])
+    why = placement.reason(ask, draft.impact_input.nodes[node], load)
+    return why or f"other replicas of {deployment.name} need its ports or memory"

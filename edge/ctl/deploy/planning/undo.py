@@ -1,0 +1,154 @@
+"""`edgectl rollout undo`: picks the revision to roll back to, and its rollout.
+
+An undo signs old content as a new revision. It uses the newest revision's rollout
+settings, and gets its own rollback target like any other. By default it restores the
+newest revision's rollback target, or else the previous revision. That default skips the revisions
+of `edgectl scale`, `stop` and `start`, and keeps the current overrides.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from edge import secret_files
+from edge.api.deployments import Revision
+from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.placement import locality
+from edge.rollout.shapes import Rollout, Wave
+from edge.text_utils import join_truncated
+
+AncestorLoader = Callable[[Deployment, int], Deployment]
+"""Returns the verified revision with a given number, from a later verified revision."""
+
+
+def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
+    """Return the revision number that `rollout undo` restores; raise if there is none.
+
+    ``rows`` is the hub's unverified revision history, used only to check that the revision exists.
+    """
+    known = {row.version: row for row in rows if row.version < newest.version}
+    if requested == newest.version:
+        return requested
+    if requested is None:
+        return _default_target(newest, known.values())
+    subject = f"cannot roll {newest.name} back to revision {requested}"
+    see = f"see `edgectl rollout history {newest.name}`"
+    if requested not in known:
+        raise not_found(f"{subject}: there is no such revision; {see}")
+    if known[requested].deleted:
+        raise CommandExit(ExitCode.FAILURE, f"{subject}: that revision is a deletion record; {see}")
+    return requested
+
+
+def previous_content(
+    newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
+) -> Deployment:
+    """Return the revision that a default undo restores, skipping changes of overrides only."""
+    kept = {row.version for row in rows if not row.deleted}
+    content, revision = _content(newest), newest
+    while revision is newest or min(kept) < revision.version:
+        parent = load(revision, revision_to_restore(revision, rows, None))
+        is_overridden = bool(overrides.summarise_overrides(revision))
+        is_move = any(each != locality.without_move_requests(each) for each in revision.workloads)
+        if (is_overridden or is_move) and not revision.fallback and parent.fallback in kept:
+            # After a failed rollout, an override or a move is based on its rollback target.
+            target = load(parent, parent.fallback)
+            parent = target if _content(target) == content else parent
+        is_skipping = is_overridden or revision is not newest
+        if _content(parent) != content or not (
+            is_skipping or overrides.summarise_overrides(parent)
+        ):
+            return parent
+        revision = parent
+    problem = "its earlier revisions differ only by `edgectl scale`, `stop` or `start`"
+    advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
+    raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+
+
+def workloads_to_restore(
+    newest: Deployment, old: Deployment, *, keep_overrides: bool
+) -> tuple[Workload, ...]:
+    """Return the workloads that an undo signs; raise if one would need a stopped workload."""
+    workloads = tuple(map(locality.without_move_requests, old.workloads))
+    if not keep_overrides:
+        return workloads
+    workloads = overrides.copy_overrides(newest, workloads)
+    unmet = overrides.unmet_dependencies(workloads) - overrides.unmet_dependencies(old.workloads)
+    for dependent, needed in sorted(unmet):
+        problem = f"in revision {old.version}, {dependent} needs {needed}, which is stopped"
+        advice = f"run `edgectl start {newest.name}/{needed}` first"
+        raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+    return workloads
+
+
+def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each workload that an undo stops, or that has or had an override."""
+    current = {each.name: each for each in newest.workloads}
+    for new in restored:
+        old = current.get(new.name, new)
+        before, after = map(overrides.describe_replicas, (old, new))
+        override = overrides.describe_override(old)
+        if overrides.is_active(old) and not overrides.is_active(new):
+            yield f"this undo stops {new.name}"
+        elif override and before == after:
+            yield f"{new.name} {override}; this undo keeps that"
+        elif override or overrides.describe_override(new):
+            yield f"this undo changes {new.name} from {before} to {after}"
+
+
+def sealed_file_warnings(restored: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each workload with mounted files that are stored as secrets."""
+    for workload in restored:
+        folders = tuple(f"{target}/" for target in workload.mounts)
+        paths = {path for path in workload.secrets.values() if path.startswith(folders)}
+        if paths := paths | secret_files.world_readable_secret_paths(workload):
+            yield (
+                f"{workload.name}: this undo does not roll back files that are stored as secrets: "
+                f"{join_truncated(sorted(paths))}. If they changed since that revision, restore "
+                "the old files locally and deploy instead"
+            )
+
+
+def recompute_rollout_waves(
+    deployment: Deployment, fleet: Sequence[RolloutDevice], fallback: int
+) -> Deployment:
+    """Return a revision with its rollout waves recomputed for the fleet's current devices.
+
+    Waves keep only the devices that still exist, because an empty wave could never pass. Without
+    rollout settings, all devices update at once.
+    """
+    if deployment.rollout is None or not overrides.has_replicas(deployment):
+        return deployment
+    rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
+    return replace(deployment, rollout=rollout, fallback=fallback)
+
+
+def _content(revision: Deployment) -> tuple[list[Workload], bool]:
+    workloads = map(locality.without_move_requests, revision.workloads)
+    return list(map(overrides.without_overrides, workloads)), revision.together
+
+
+def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
+    numbers = [row.version for row in rows if not row.deleted]
+    if newest.fallback in numbers:
+        return newest.fallback
+    if not numbers:
+        problem = f"cannot undo {newest.name}: {newest.version} is its first revision"
+        advice = f"`edgectl delete {newest.name}` removes the deployment"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    return max(numbers)
+
+
+def _with_existing_devices(rollout: Rollout, names: set[str]) -> Rollout:
+    waves: list[Wave] = []
+    share, remaining = 0, set(names)
+    for wave in rollout.waves:
+        nodes = tuple(each for each in wave.nodes if each in remaining)
+        if nodes or wave.share > share:
+            waves.append(replace(wave, nodes=nodes))
+            share, remaining = wave.share, remaining.difference(nodes)
+    return replace(rollout, waves=tuple(waves))

@@ -1,0 +1,171 @@
+"""Assigns devices to a manifest's rollout waves, and picks the revision to roll back to.
+
+A wave written as a count or a label becomes a list of device names. A count chooses among the
+devices that already run the deployment and will keep it, because only they can soon show that the
+new revision is healthy. If there are none, it chooses among the devices that will run it. Devices
+are ordered by a hash of their name, so the same ones go first each time. Percentages stay
+percentages. A wave that adds no device is dropped.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from edge.api.deployments import RolloutRow
+from edge.api.nodes import ReplicaRow
+from edge.ctl.deploy.planning import overrides
+from edge.ctl.rollout.outcome import ROLLED_BACK_PHASES
+from edge.documents import Control, Deployment
+from edge.errors import ManifestError
+from edge.manifest import Manifest, WaveDraft
+from edge.names import NodeName, Slot
+from edge.placement import NodeView
+from edge.rollout import strategies
+from edge.rollout.shapes import Rollout, Wave
+from edge.rollout.waves import lot
+
+MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
+SITE_LABEL_KEY = "site"
+
+
+class RolloutDevice(NamedTuple):
+    """A device that will run the deployment."""
+
+    name: str
+    site: str
+    labels: Mapping[str, str]
+    is_running: bool
+    """Whether the device already runs a replica of the deployment."""
+
+
+def rollout_devices(
+    views: Iterable[NodeView], places: Mapping[Slot, NodeName], where: Mapping[Slot, NodeName]
+) -> tuple[RolloutDevice, ...]:
+    """Return the devices that will run the deployment, for assigning them to rollout waves.
+
+    ``places`` is the planned placement of the replicas, and ``where`` the current one.
+    """
+    after, current = set(places.values()), set(where.values())
+    used = (view for view in views if view.name in after)
+    return tuple(RolloutDevice(v.name, v.site, v.labels, v.name in current) for v in used)
+
+
+def with_rollout_settings(
+    deployment: Deployment, manifest: Manifest, fleet: Sequence[RolloutDevice], fallback: int
+) -> Deployment:
+    """Return the deployment with its rollout settings and rollback target.
+
+    A revision without replicas gets no rollback target, because none of its waves could pass.
+    Raises `ManifestError` for waves that cannot be formed in this fleet.
+    """
+    draft = manifest.rollout
+    if draft is None:
+        return deployment
+    has_replicas = overrides.has_replicas(deployment)
+    waves = _WaveBuilder(deployment.name, fleet)
+    for index, wave in enumerate(draft.waves):
+        if (problem := waves.add(wave)) and has_replicas:
+            path = f"rollout.waves[{index}]"
+            raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
+    rollout = replace(draft.template, waves=tuple(waves.waves))
+    return replace(deployment, rollout=rollout, fallback=fallback if has_replicas else 0)
+
+
+def rollback_target(
+    before: Deployment | None,
+    rows: Iterable[ReplicaRow],
+    control: Control | None = None,
+    status: RolloutRow | None = None,
+) -> int:
+    """Return the revision that a new revision rolls back to if it fails; 0 for none.
+
+    Normally this is the previous revision. That revision's own rollback target is used instead if
+    it was rolled back, if a blue-green rollout never switched to it, or if it has fewer healthy
+    replicas. While its rollout is unfinished it needs more, and offline replicas count as last
+    reported. ``control`` and ``status`` are the latest rollout's command and status.
+    """
+    if before is None:
+        return 0
+    if not before.fallback:
+        return before.version
+    is_rolled_back = status is not None and status.phase in {"going-back", *ROLLED_BACK_PHASES}
+    if is_rolled_back or awaits_promotion(before, control):
+        return before.fallback
+    healthy = Counter(row.revision for row in rows if row.deployment == before.name and row.healthy)
+    lead = healthy[before.version] - healthy[before.fallback]
+    if status is None or status.phase == "done":
+        return before.version if lead >= 0 else before.fallback
+    offline = (unit for unit in status.units if not unit.online)
+    lead += sum(unit.proved - (unit.version == before.fallback) for unit in offline)
+    return before.version if lead > 0 else before.fallback
+
+
+def awaits_promotion(deployment: Deployment, control: Control | None) -> bool:
+    """Return whether a blue-green revision still waits for `edgectl rollout promote`."""
+    rollout = deployment.rollout
+    if rollout is None or not strategies.get_strategy(rollout.strategy).has_two_sets:
+        return False
+    return control is None or (control.target, control.action) != (deployment.version, "promote")
+
+
+def same_rollout_settings(first: Rollout | None, other: Rollout | None) -> bool:
+    """Return whether two rollouts have the same settings, ignoring device names.
+
+    The same manifest resolves to other devices when the fleet has changed.
+    """
+    if first is None or other is None:
+        return first is other
+    return _without_names(first) == _without_names(other)
+
+
+class _WaveBuilder:
+    """Builds a rollout's waves one by one, and tracks which devices are already in a wave."""
+
+    def __init__(self, deployment: str, fleet: Sequence[RolloutDevice]) -> None:
+        self._deployment = deployment
+        self._fleet = sorted(fleet, key=lambda each: (self._lot(each), each.name))
+        self._named: set[str] = set()
+        self._share = 0
+        self.waves: list[Wave] = []
+
+    def add(self, draft: WaveDraft) -> str:
+        """Append a wave; return an error message if that is impossible, else ""."""
+        if draft.share:
+            self._share = draft.share
+            self.waves.append(Wave(share=draft.share))
+            return ""
+        if draft.label:
+            key, value = draft.label
+            chosen = [each for each in self._fleet if _label_value(each, key) == value]
+            if not chosen:
+                why = f"no device that runs {self._deployment} has that label"
+                return f"cannot have a wave {key}={value}: {why}; see `edgectl plan`"
+        else:
+            running = [each for each in self._fleet if each.is_running] or self._fleet
+            free = [each for each in running if not self._includes(each)]
+            chosen = free[: max(0, draft.count - len(self._named))]  # earlier waves count too
+        new = {each.name for each in chosen if not self._includes(each)}
+        if len(new) > MAX_NODES_PER_WAVE:
+            problem = f"cannot name {len(new)} devices in one wave (limit: {MAX_NODES_PER_WAVE})"
+            return f"{problem}; write a percentage"
+        if new:
+            self._named |= new
+            self.waves.append(Wave(nodes=tuple(sorted(new)), share=self._share))
+        return ""
+
+    def _includes(self, device: RolloutDevice) -> bool:
+        return device.name in self._named or self._lot(device) < self._share
+
+    def _lot(self, device: RolloutDevice) -> int:
+        return lot(self._deployment, device.name)
+
+
+def _label_value(device: RolloutDevice, key: str) -> str | None:
+    return device.site if key == SITE_LABEL_KEY else device.labels.get(key)
+
+
+def _without_names(rollout: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
+    shares = [(bool(wave.nodes), wave.share) for wave in rollout.waves]
+    return replace(rollout, waves=rollout.waves[-1:]), shares

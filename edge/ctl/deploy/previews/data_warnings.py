@@ -1,0 +1,200 @@
+"""Warnings about data that a deploy would leave behind, expose or take over."""
+
+from collections.abc import Collection, Iterable, Iterator
+from itertools import combinations
+
+from msgspec.structs import replace
+
+from edge import replicated_data
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import NodeName, replica_of, workload_of
+from edge.placement import Held, colocation, data_moves, locality, volumes
+from edge.text_utils import join_truncated
+
+
+def add_data_warnings(
+    plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
+) -> DeployPlan:
+    """Return the deploy preview with warnings about data that could be lost or exposed.
+
+    ``default_failover`` names the workloads whose manifest does not set `failover`.
+    """
+    warnings = (
+        *plan.warnings,
+        *_implicit_failover(inputs, default_failover),
+        *missing_data_warnings(inputs, plan.changes),
+        *_removed(inputs, plan.changes),
+        *_unmounted(inputs),
+        *_nested(inputs),
+        *_unsealed(inputs),
+        *_split(inputs.after, plan.changes),
+    )
+    return replace(plan, warnings=warnings)
+
+
+def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:
+    workloads = inputs.after.workloads
+    for workload in workloads:
+        if workload.name not in names or workload.failover == "none":
+            continue
+        if replicated_data.replicating_workload(inputs.after, workload):
+            continue
+        image_paths = inputs.image_volumes.get(workload.name, ())
+        data = (*volumes.writable_mount_sources(workload), *image_paths)
+        if data and not volumes.services_sharing_volume(workloads, workload):
+            yield (
+                f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
+                " its device fails or is drained, it starts on another one WITHOUT"
+                ' that data. Set failover = "none" to keep it with its data, `replicate` to'
+                ' copy named volumes to a standby, or failover = "available" to accept this'
+            )
+
+
+def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of replicas whose data is on another device than theirs, or on an unavailable one."""
+    placed = [change for change in changes if change.kind in {"new", "moved"}]
+    if not placed:
+        return
+    old, workloads = inputs.old_workloads, inputs.new_workloads
+    current = {
+        change.slot: Held(node=NodeName(change.before), workload=old[change.workload])
+        for change in changes
+        if change.before and change.workload in old
+    }
+    index = locality.VolumeIndex(inputs.nodes, current, {inputs.after.name: workloads})
+    for change in placed:
+        workload = workloads[change.workload]
+        if volumes.services_sharing_volume(workloads.values(), workload):
+            continue
+        name = index.newest_data_location(change.slot, workload)
+        is_replicated = replicated_data.replicating_workload(inputs.after, workload)
+        source = inputs.nodes.get(name) if name else None
+        group = colocation.colocated_workloads(inputs.after, workload)
+        if source and data_moves.is_moved_by_device(source, group):
+            continue
+        if name in inputs.unavailable and name != change.node and is_replicated:
+            yield (
+                f"{replica_of(change.slot)} has its data on {name}, which is unavailable; on"
+                f" {change.node} it can start only from a copy, which lacks the latest writes"
+            )
+        elif name is not None and name != change.node and is_replicated:
+            effect = f"is down while its data moves from {name} to {change.node}"
+            yield f"{replica_of(change.slot)} {effect}; `edgectl move` shortens that time"
+        elif name is not None and name != change.node:
+            yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
+        elif name in inputs.unavailable:
+            stays = workload.failover == "none" or workload.every
+            effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
+            if is_replicated and not stays:
+                effect = "may fail over to a copy, which lacks the latest writes"
+            yield (
+                f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
+                f" so it {effect}"
+            )
+
+
+def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
+    remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
+    gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
+    has_new = any(change.kind == "new" for change in changes)
+    for node in inputs.nodes.values() if gone or has_new else ():
+        for volume in node.volumes or ():
+            is_own = volume.from_image and volume.deployment == inputs.after.name
+            is_lost = workload_of(volume.slot) not in remaining
+            is_recent = volume.slot in gone or (has_new and volume.slot in node.former_slots)
+            if is_own and is_lost and is_recent and volume.volume not in mounted:
+                yield (
+                    f"{replica_of(volume.slot)} no longer exists, and its data stays"
+                    f" behind in {volume.deployment}/{volume.volume}@{node.name}. If"
+                    " you renamed the workload, mount that volume by name:"
+                    f' volumes = ["{volume.volume}:PATH"]'
+                )
+    for slot, name in gone.items():
+        node_view = inputs.nodes.get(NodeName(name))
+        paths = inputs.old_image_volumes.get(workload_of(slot), ())
+        if paths and node_view is not None and node_view.volumes is None:
+            yield (
+                f"{replica_of(slot)} no longer exists, and the older edge-node on"
+                f" {name} deletes its data in {join_truncated(paths)}; upgrade that device first"
+            )
+
+
+def _unmounted(inputs: ImpactInput) -> Iterator[str]:
+    """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
+    mounted = _named_volumes(inputs.after.workloads)
+    targets = {v.target for each in inputs.after.workloads for v in each.volumes}
+    targets |= {target for each in inputs.after.workloads for target in each.mounts}
+    for workload in inputs.old_workloads.values():
+        dropped = volumes.named_volumes(workload) - mounted
+        for volume in workload.volumes:
+            if volume.source in dropped and volume.target in targets:
+                yield (
+                    f"{volume.target} no longer has the data of volume {volume.source};"
+                    " that volume is kept on the device (see `edgectl volumes`)"
+                )
+
+
+def _nested(inputs: ImpactInput) -> Iterator[str]:
+    """Warn if a volume is mounted at a parent of an image's `VOLUME` path and misses its data."""
+    for workload in inputs.after.workloads:
+        for path in inputs.image_volumes.get(workload.name, ()):
+            for volume in workload.volumes:
+                if path.startswith(f"{volume.target}/") and not volume.read_only:
+                    yield (
+                        f"{workload.name}: {path} is a VOLUME of its image, so its data"
+                        f" is in a separate volume and not in {volume.source}"
+                    )
+
+
+def _unsealed(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of variables and files that were secrets, and are now in plain text."""
+    sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
+    for workload in inputs.after.workloads:
+        plain = {*workload.files, *(f"${name}" for name in workload.env)}
+        if exposed := sorted(plain & sealed.get(workload.name, set())):
+            yield (
+                f"{workload.name}: {join_truncated(exposed)} was a secret, and this revision signs"
+                " it in plain text; list it under `secrets` to keep it encrypted"
+            )
+
+
+def _split(deployment: Deployment, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of workloads that mount the same named volume but run on different devices."""
+    hosts: dict[str, set[str]] = {}
+    for change in changes:
+        if change.node:
+            hosts.setdefault(change.workload, set()).add(change.node)
+    services: list[Workload] = [e for e in deployment.workloads if e.name in hosts]
+    for first, other in combinations(services, 2):
+        shared = sorted(volumes.named_volumes(first) & volumes.named_volumes(other))
+        if shared and hosts[first.name].isdisjoint(hosts[other.name]):
+            yield (
+                f"{first.name} and {other.name} run on different devices, so each has its own"
+                f" {join_truncated(shared)}; to share volumes, set `together = true`"
+            )
+
+
+def replaced_project_warning(before: Deployment | None, after: Deployment) -> str:
+    """Return a warning if a deploy replaces every workload of the previous revision, else "".
+
+    That suggests a name clash. A ``compose.yaml`` without ``name`` is named after its folder, so
+    deploying ``photos/docker`` would stop ``wiki/docker`` and take over its volumes.
+    """
+    if before is None:
+        return ""
+    removed = {workload.name for workload in before.workloads}
+    if not removed or any(workload.name in removed for workload in after.workloads):
+        return ""
+    effect = f"this removes every workload of {before.name} ({join_truncated(sorted(removed))})"
+    if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
+        effect += f", and the new ones take over its volumes ({join_truncated(sorted(reused))})"
+    advice = "If this is a different project, set another `name` at the top of its file"
+    return f"warning: {effect}. {advice}."
+
+
+def _named_volumes(workloads: Iterable[Workload]) -> set[str]:
+    return {name for workload in workloads for name in volumes.named_volumes(workload)}

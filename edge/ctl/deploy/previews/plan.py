@@ -1,0 +1,232 @@
+"""The deploy preview (`edgectl plan`): what would change for each replica.
+
+- A *new* replica is not scheduled yet, a *moved* one changes device, a *changed* one gets a new
+  container on the same device, an *unchanged* one keeps its container, and a *removed* one stops.
+  `edge.rollout.replacement` decides which containers are kept, as on the device.
+- A replica that cannot be scheduled has a reason for each device. A workload with no schedulable
+  replica is listed in `hopeless`, and rejected before signing.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from types import MappingProxyType
+from typing import Literal
+
+import msgspec
+
+from edge import manifest, placement, replicated_data, revision_diff
+from edge.ctl.compose import privileges
+from edge.ctl.deploy.planning import overrides, wave_resolution
+from edge.ctl.fleet.missing_labels import find_missing_labels
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import NodeName, Slot, slot_order, workload_of
+from edge.placement import NodeView, Placement
+from edge.revision_diff import SectionDiff
+from edge.rollout import replacement
+
+NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
+ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
+
+
+class ReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
+    """The planned change of one replica; ``node`` is its new device, "" if it is removed."""
+
+    slot: Slot
+    workload: str
+    kind: ReplicaChangeKind
+    node: str
+    before: str = ""
+    wave: int = 0
+    """The rollout wave that updates the replica, from 1; 0 without a rollout or a change."""
+    order: Literal["", "start-first", "stop-first"] = ""
+    """The order in which the container is replaced; "" if it is not replaced."""
+    pull: int | None = None
+    """Compressed bytes to download; None if unknown."""
+
+
+class NetworkPolicyChange(msgspec.Struct, frozen=True, kw_only=True):
+    """A workload's permission to connect to a service's ports: new, unchanged or removed."""
+
+    caller: str
+    """The client as ``deployment/workload``, or ``deployment/*`` for all its workloads."""
+    service: str
+    ports: tuple[str, ...]
+    kind: ReplicaChangeKind
+
+
+class SiteDownload(msgspec.Struct, frozen=True, kw_only=True):
+    """An estimate of the bytes that a site downloads for the ``devices`` that need an image."""
+
+    site: str
+    devices: int
+    bytes: int | None
+    """None if the size of an image is unknown."""
+    is_upper_bound: bool = False
+    """Whether the hub may send much less, such as a delta that it has not made yet."""
+
+
+class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """Everything that `edgectl plan` shows; most field names are keys of its JSON."""
+
+    name: str
+    version: int
+    """The revision to be signed, or the current one if nothing changes."""
+    is_new_version: bool
+    changes: tuple[ReplicaChange, ...]
+    unplaced: tuple[str, ...] = ()
+    """For each replica or per-device workload that cannot be scheduled, the reason why."""
+    hopeless: tuple[str, ...] = ()
+    """The names of the workloads of which no replica can be scheduled."""
+    weakenings: tuple[str, ...] = ()
+    new_weakenings: tuple[str, ...] = ()
+    """The security warnings that the previous revision did not have."""
+    notes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """Warnings about data that the deploy would leave behind or expose, and skipped devices."""
+    secrets: tuple[str, ...] = ()
+    """Notes on secrets: which were never set, and which this deploy will encrypt."""
+    prospects: tuple[str, ...] = ()
+    """How each workload fails over when a device goes down."""
+    voters: tuple[str, ...] = ()
+    """Notes on the sites that get their first quorum members (voters) with this deploy."""
+    calls: tuple[NetworkPolicyChange, ...] = ()
+    """The connections between workloads that the network policy allows, and how they change."""
+    call_notes: tuple[str, ...] = ()
+    """Notes on network connections that may not behave as expected."""
+    parts: tuple[SectionDiff, ...] = ()
+    """The field-by-field diff against the current revision."""
+    course: tuple[str, ...] = ()
+    """A description of the rollout and its waves."""
+    losses: tuple[str, ...] = ()
+    """The expected downtime of each workload."""
+    pulls: tuple[str, ...] = ()
+    """The expected image downloads."""
+    site_downloads: tuple[SiteDownload, ...] = ()
+    shortages: tuple[str, ...] = ()
+    """Warnings about devices that may have too little memory or disk space."""
+
+
+def make_deploy_plan(
+    before: Deployment | None,
+    after: Deployment,
+    placed: Placement,
+    where: Mapping[Slot, NodeName],
+    runs: Mapping[Slot, Workload] = NO_WORKLOADS,
+) -> DeployPlan:
+    """Return the deploy preview: which replicas are added, moved, changed or removed.
+
+    ``where`` maps each replica ID to its current device. ``runs`` has the workloads of the replicas
+    that rolled back from the previous revision.
+    """
+    old = {each.name: each for each in before.workloads} if before else {}
+    current = {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where}
+    earlier = {name: set(manifest.weakenings(each)) for name, each in old.items()}
+    return DeployPlan(
+        name=after.name,
+        version=after.version,
+        is_new_version=before is None or before.version != after.version,
+        changes=tuple(_changes(current, after, placed, where)),
+        unplaced=tuple(map(placement.explain, placed.unplaced + placed.unmatched)),
+        hopeless=_unschedulable_workloads(after, placed),
+        weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
+        new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
+        notes=_grouped_by_text(after.workloads, lambda each: _notes(after, each)),
+        parts=revision_diff.diff_revisions(
+            overrides.without_records(before) if before else None, overrides.without_records(after)
+        ),
+    )
+
+
+def add_missing_labels(
+    plan: DeployPlan, deployment: Deployment, nodes: Collection[NodeView]
+) -> DeployPlan:
+    """Warn of the devices that are left out because they lack a label's value."""
+    skipped = (each.text for each in find_missing_labels((deployment,), nodes))
+    return msgspec.structs.replace(plan, warnings=(*plan.warnings, *skipped))
+
+
+def without_compose_defaults(
+    plan: DeployPlan, before: Deployment | None, after: Deployment
+) -> DeployPlan:
+    """Replace the security warnings about the defaults of Compose services with one note."""
+    old = map(privileges.without_defaults, before.workloads if before else ())
+    earlier = {each.name: set(manifest.weakenings(each)) for each in old}
+    new = tuple(map(privileges.without_defaults, after.workloads))
+    has_defaults = any(each.security.root_capabilities for each in after.workloads)
+    return msgspec.structs.replace(
+        plan,
+        weakenings=_grouped_by_text(new, manifest.weakenings),
+        new_weakenings=_grouped_by_text(new, lambda each: _new_weakenings(each, earlier)),
+        notes=(*plan.notes, privileges.DEFAULTS_NOTE) if has_defaults else plan.notes,
+    )
+
+
+def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
+    """Return whether a new revision would be equivalent to the previous one."""
+    if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
+        return False
+    old, new = ((e.workloads, e.together, e.scope, e.set, e.origins) for e in (before, after))
+    return old == new and (after.temporary or not before.temporary)
+
+
+def _changes(
+    runs: Mapping[Slot, Workload | None],
+    after: Deployment,
+    placed: Placement,
+    where: Mapping[Slot, NodeName],
+) -> Iterable[ReplicaChange]:
+    new = {each.name: each for each in after.workloads}
+    unplaced = {each.slot for each in placed.unplaced}
+    for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
+        name = workload_of(slot)
+        node, current = placed.places.get(slot, ""), where.get(slot, "")
+        if not node and slot in unplaced:
+            continue  # explained in `unplaced`
+        kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(name)))
+        yield ReplicaChange(slot=slot, workload=name, kind=kind, node=node, before=current)
+
+
+def _is_kept(old: Workload | None, new: Workload | None) -> bool:
+    """Return whether a device keeps a replica's existing container in the new revision."""
+    if old is None or new is None:
+        return False
+    return old is new or replacement.can_keep_container(old, new)
+
+
+def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:
+    if not node:
+        return "removed"
+    if not current:
+        return "new"
+    if node != current:
+        return "moved"
+    return "unchanged" if is_same else "changed"
+
+
+def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
+    running = {workload_of(slot) for slot in placed.places}
+    running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
+    wanted = (each.name for each in after.workloads if each.every or each.replicas)
+    return tuple(name for name in wanted if name not in running)
+
+
+def _notes(deployment: Deployment, workload: Workload) -> tuple[str, ...]:
+    owner = replicated_data.replicating_workload(deployment, workload)
+    return manifest.notes(workload, is_replicated=owner is not None)
+
+
+def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tuple[str, ...]:
+    """Return the security warnings that the workload did not have before."""
+    known = earlier.get(workload.name, set())
+    return tuple(each for each in manifest.weakenings(workload) if each not in known)
+
+
+def _grouped_by_text(
+    workloads: Iterable[Workload], describe: Callable[[Workload], tuple[str, ...]]
+) -> tuple[str, ...]:
+    """Merge identical per-workload messages into lines of the form ``web, db: message``."""
+    names_by_text: dict[str, list[str]] = {}
+    for workload in workloads:
+        for sentence in describe(workload):
+            names_by_text.setdefault(sentence, []).append(workload.name)
+    return tuple(f"{', '.join(names)}: {each}" for each, names in names_by_text.items())

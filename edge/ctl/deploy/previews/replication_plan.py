@@ -1,0 +1,193 @@
+"""Describes volume replication in a deploy preview: possible loss, recovery time and standbys.
+
+The device that has the original chooses its standbys itself, so the preview only checks that the
+site has enough suitable devices.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from edge import placement, replicated_data
+from edge.ctl.deploy.previews import impact
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.model.replication import VERSIONS_FEATURE, Replicate
+from edge.names import NodeName, deployment_of, workload_of
+from edge.placement import Load, NodeView, colocation, data_moves, volumes
+from edge.text_utils import join_truncated, pluralise
+from edge.trust import Ledger, secrets
+from edge.units import format_duration
+
+MAX_SITES_SHOWN = 3
+NOT_APPROVED = "not approved by an operator"
+NOT_A_BACKUP = (
+    "a copy is not a backup, because deletions and damage are copied too;"
+    " see `edgectl volumes backup`"
+)
+
+
+def approved_devices(ledger: Ledger, deployment: Deployment) -> set[str]:
+    """Return the devices that may receive a deployment's data, as for its secrets."""
+    if not replicated_data.uses_replication([deployment]):
+        return set()
+    return {
+        name
+        for name, device in ledger.names.items()
+        if secrets.approvers(ledger, device) & {"", deployment.scope}
+        and secrets.doubt(ledger, device) is None
+    }
+
+
+def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[str]) -> DeployPlan:
+    """Return the deploy preview with the effects of `replicate`, and warnings about standbys."""
+    deployment = inputs.after
+    lines: list[str] = []
+    warnings = [*_ended_replication(inputs), *_split_histories(inputs)]
+    for workload in deployment.workloads:
+        settings = workload.replicate
+        if not settings or replicated_data.replicating_workload(deployment, workload) != workload:
+            continue
+        hosts = sorted({e.node for e in plan.changes if e.workload == workload.name and e.node})
+        if not hosts:
+            continue
+        primaries = (inputs.nodes[NodeName(name)] for name in hosts)
+        sites = [_devices_by_reason(inputs, workload, each, approved) for each in primaries]
+        if any("" in by_reason for _, by_reason in sites):
+            texts = _describe(deployment, workload, settings)
+            lines += (f"{workload.name}: {text}" for text in texts)
+        shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
+        warnings += shortages[:MAX_SITES_SHOWN]
+        if more := len(shortages[MAX_SITES_SHOWN:]):
+            others = pluralise(more, "more site")
+            warnings.append(f"{workload.name}: too few devices can hold a copy at {others}")
+    return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
+
+
+def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -> Iterator[str]:
+    unit = data_moves.replicated_workloads(deployment, workload)
+    written = sorted({name for each in unit for name in volumes.writable_mount_sources(each)})
+    every, standbys = format_duration(settings.every), pluralise(settings.copies, "other device")
+    copied = f"copies {join_truncated(written)} to {standbys} every {every}"
+    if workload.failover == "none":
+        command = f"edgectl volumes promote {deployment.name}/{min(written, default='VOLUME')}@NODE"
+        yield (
+            f"{copied}; if its device is lost, it stays down until you run `{command}`, which"
+            f" loses about {every} of writes, or more if the copy is behind"
+        )
+    else:
+        wait = max(settings.failover_after, workload.lease if workload.failover == "strict" else 0)
+        recovery = format_duration(wait + max(map(impact.estimate_startup, unit)))
+        yield (
+            f"{copied}; if its device is lost, it runs again after about {recovery} and loses up to"
+            f" about {every} of writes ({format_duration(settings.max_lag)} if the copy is behind)"
+        )
+    if workload.failover == "available":
+        advice = 'failover = "none"' if deployment.together else 'failover = "strict"'
+        yield (
+            "during a network split both devices may write, and one side's writes end up in a"
+            f" diverged volume; {advice} prevents this"
+        )
+    yield NOT_A_BACKUP
+
+
+def _devices_by_reason(
+    inputs: ImpactInput, workload: Workload, primary: NodeView, approved: Collection[str]
+) -> tuple[str, dict[str, list[str]]]:
+    """Return the site of ``primary``, and its other devices by `_unsuitable_reason`."""
+    by_reason: dict[str, list[str]] = {}
+    for name, node in sorted(inputs.nodes.items()):
+        if node.site == primary.site and name != primary.name:
+            reason = _unsuitable_reason(inputs.after, workload, node, approved)
+            by_reason.setdefault(reason, []).append(name)
+    return primary.site, by_reason
+
+
+def _shortage(
+    deployment: Deployment, workload: Workload, site: str, devices: Mapping[str, list[str]]
+) -> str:
+    """Return a warning if too few devices of a site can hold a copy, or ""."""
+    wanted = workload.replicate.copies if workload.replicate else 0
+    by_reason = dict(devices)
+    suitable = len(by_reason.pop("", ()))
+    if suitable >= wanted:
+        return ""
+    problem = f"no other device at site {site} can hold a copy, so its data is unprotected"
+    if suitable:
+        problem = f"site {site} has a device for only {suitable} of {wanted} copies"
+    reasons = "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())
+    advice = "add a suitable device to the site"
+    if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
+        advice = f"run `edgectl node approve {' '.join(unapproved)}`"
+        if any(each.secrets for each in data_moves.replicated_workloads(deployment, workload)):
+            advice += ", then `edgectl secret sync`"
+    return f"{workload.name}: {problem}{f': {reasons}' if reasons else ''}; {advice}"
+
+
+def _unsuitable_reason(
+    deployment: Deployment, workload: Workload, node: NodeView, approved: Collection[str]
+) -> str:
+    """Return why a device cannot be a standby, or "". Approval is named only if it would help."""
+    if node.is_known and node.data is None:
+        return "edge-node or the hub is too old"
+    unit = data_moves.replicated_workloads(deployment, workload)
+    needed = {f"{deployment.name}/{name}" for each in unit for name in each.secrets}
+    prepared = replace(node, ready=True, sealed=node.sealed | needed)
+    if reason := placement.reason(colocation.ask(deployment, workload), prepared, Load()):
+        return reason
+    if node.name not in approved:
+        return NOT_APPROVED
+    return "" if needed <= node.sealed else "it does not get the secrets"
+
+
+def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of services that keep running, but whose volumes are no longer replicated.
+
+    That also happens when the one workload of a `together` group that sets `replicate` is stopped.
+    """
+    before, after = inputs.before, inputs.after
+    for workload in after.workloads:
+        old = inputs.old_workloads.get(workload.name)
+        is_running = workload.run is None and bool(workload.every or workload.replicas)
+        if not (before and old and is_running and volumes.writable_mount_sources(workload)):
+            continue
+        was_replicated = replicated_data.replicating_workload(before, old)
+        if was_replicated and not replicated_data.replicating_workload(after, workload):
+            yield f"{workload.name}: its volumes are no longer replicated"
+
+
+def _split_histories(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of a rename or regrouping on devices that identify data by its replicas' IDs."""
+    if inputs.before is None or (inputs.before.together and inputs.after.together):
+        return  # a group keeps its ID
+    is_regrouped = inputs.before.together != inputs.after.together
+    before = _units_by_volume(inputs.before)
+    after = _units_by_volume(inputs.after)
+    changed = sorted(e for e in before if e in after and (is_regrouped or before[e] != after[e]))
+    workloads = {each for name in changed for each in before[name]}
+    outdated = {
+        node.name
+        for node in inputs.nodes.values()
+        if VERSIONS_FEATURE not in node.features
+        for data in node.data or ()
+        for slot in data.slots
+        if deployment_of(slot) == inputs.after.name and workload_of(slot) in workloads
+    }
+    if outdated:
+        yield (
+            f"this renames or regroups the workloads of volume {join_truncated(changed)};"
+            f" the older edge-node on {join_truncated(sorted(outdated))} then keeps two histories"
+            " of the data, and may start from the stale one. Upgrade to 0.4.0 or later first"
+        )
+
+
+def _units_by_volume(deployment: Deployment) -> dict[str, set[str]]:
+    """Return each replicated volume with the names of the workloads in its unit."""
+    units = {}
+    for owner in (each for each in deployment.workloads if each.replicate):
+        unit = data_moves.replicated_workloads(deployment, owner)
+        for name in (name for each in unit for name in volumes.named_volumes(each)):
+            units[name] = {each.name for each in unit}
+    return units

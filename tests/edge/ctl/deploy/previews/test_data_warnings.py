@@ -1,0 +1,105 @@
+"""A plan warns wherever a replica would run without its data."""
+
+import pytest
+
+from edge import manifest, placement
+from edge.ctl.deploy import manifests
+from edge.ctl.deploy.previews import data_warnings, plan
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.rollout import drain_status
+from edge.model import Volume, VolumeStatus
+from edge.placement import NodeView
+from tests.support import builders
+from tests.support.stateful import backup, database
+
+DB = "notes/db.1"
+NAMED = VolumeStatus(deployment="notes", volume="data", slot=DB)
+FROM_IMAGE = VolumeStatus(deployment="notes", volume="db-1", slot=DB, from_image=True)
+
+
+def fleet(*stored):
+    first = NodeView(name="n1", site="home", labels={"at": "one"}, volumes=stored)
+    return first, NodeView(name="n2", site="home", labels={"at": "two"}, volumes=())
+
+
+def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
+    old = builders.deployment("notes", workloads=(before,)) if before else None
+    new = builders.deployment("notes", 2, workloads=workloads)
+    nodes, where = fleet(*stored), {DB: "n1"} if old else {}
+    placed = placement.assign([new], nodes, placement.held([old] if old else [], where))
+    by_name = {node.name: node for node in nodes}
+    known = ImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
+    planned = plan.make_deploy_plan(old, new, placed, where)
+    return data_warnings.add_data_warnings(planned, known, default_failover).warnings
+
+
+@pytest.mark.parametrize(
+    ("line", "count"), [("", 1), ('failover = "available"', 0), ('failover = "none"', 0)]
+)
+def test_a_writable_volume_needs_an_explicit_failover(line, count):
+    text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
+    written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
+    workloads = manifest.resolve(written, {"r.example/db": builders.image()})
+    implicit = manifests.build_request(written, workloads, {}).default_failover
+    assert len(warnings(*workloads, default_failover=implicit)) == count
+
+
+def test_an_image_volume_needs_an_explicit_failover_too():
+    service = database(volumes=(), failover="available")
+    assert warnings(service, default_failover={"db"}) == ()
+    paths = {"db": ("/var/lib/db",)}
+    (warning,) = warnings(service, default_failover={"db"}, image_volumes=paths)
+    assert "/var/lib/db" in warning
+
+
+def test_a_job_that_follows_its_service_needs_no_failover():
+    assert warnings(backup(), database(), default_failover={"backup"}) == ()
+
+
+@pytest.mark.parametrize("name", ["db", "renamed"])
+def test_moving_away_from_the_data_is_a_warning(name):
+    assert warnings(database(name), before=database(), stored=[NAMED]) == ()
+    moved = database(name, require={"at": "two"})
+    (warning,) = warnings(moved, before=database(), stored=[NAMED])
+    assert "n1" in warning
+
+
+def test_a_rename_names_the_image_volume_that_stays():
+    old, new = database(volumes=()), database("pg", volumes=())
+    (warning,) = warnings(new, before=old, stored=[FROM_IMAGE])
+    assert "notes/db-1@n1" in warning
+
+
+def test_services_that_share_a_volume_across_devices_are_a_warning():
+    apart = database(require={"at": "one"}), database("app", require={"at": "two"})
+    assert len(warnings(*apart)) == 1
+
+
+@pytest.mark.parametrize(("stored", "count"), [((NAMED,), 1), ((), 0)])
+def test_a_label_change_that_evicts_data_is_a_warning(stored, count):
+    notes = builders.deployment("notes", workloads=(database(require={"at": "two"}),))
+    current = placement.held([notes], {DB: "n1"})
+    assert len(drain_status.eviction_warnings(fleet(*stored), current, {"notes": notes})) == count
+
+
+def test_another_volume_at_the_same_path_is_a_warning():
+    typo = database(volumes=(Volume(source="dta", target="/data"),))
+    (warning,) = warnings(typo, before=database(), stored=[NAMED])
+    assert "/data" in warning
+
+
+def test_a_secret_that_becomes_plain_text_is_a_warning():
+    sealed = database(secrets={"note": "/app/note"})
+    plain = database(files={"/app/note": "the old password"})
+    assert any("/app/note" in each for each in warnings(plain, before=sealed))
+
+
+@pytest.mark.parametrize(("path", "count"), [("/data/pg", 1), ("/database", 0)])
+def test_a_volume_above_the_image_volume_is_a_warning(path, count):
+    assert len(warnings(database(), image_volumes={"db": (path,)})) == count
+
+
+@pytest.mark.parametrize(("down", "count"), [("n1", 1), ("n2", 0)])
+def test_warns_if_a_starting_replica_has_its_data_on_an_unavailable_device(down, count):
+    service = database(failover="available")
+    assert len(warnings(service, stored=(NAMED,), unavailable=frozenset({down}))) == count

@@ -1,0 +1,139 @@
+"""What a deploy preview says about replicated workloads, and which standbys get their secrets."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge import placement
+from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.previews import data_warnings, plan, replication_plan
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.failover import prediction
+from edge.ctl.secrets import recipients
+from edge.model import Volume
+from edge.model.replication import DataStatus, Replicate
+from edge.placement import NodeView
+from tests.support import builders
+from tests.support.stateful import Fleet, backup, database
+
+DB = "notes/db.1"
+SECRETS = {"pw": "$PW"}
+UPLOADS = builders.workload(
+    "web", volumes=(Volume(source="uploads", target="/u"),), failover="available"
+)
+
+
+def device(name, **changes):
+    facts = {"site": "home", "architecture": "amd64", "memory": 2**30, "schema": 11, "data": ()}
+    return NodeView(name=name, volumes=(), **{**facts, **changes})
+
+
+NODES = (device("n1"), device("n2"), device("n3"))
+
+
+def replicated(**changes):
+    return database(**{"replicate": Replicate(), "failover": "available", **changes})
+
+
+def preview(*workloads, nodes=NODES, approved=("n1", "n2", "n3"), before=None, together=False):
+    new = builders.deployment("notes", 2, workloads=workloads, together=together)
+    placed = placement.assign([new], nodes[:1], {})
+    inputs = ImpactInput(before=before, after=new, nodes={each.name: each for each in nodes})
+    result = plan.make_deploy_plan(before, new, placed, {})
+    result = data_warnings.add_data_warnings(result, inputs, {each.name for each in workloads})
+    return replication_plan.add_replication(result, inputs, approved)
+
+
+def test_states_the_loss_and_the_recovery_time():
+    settings = Replicate(every=20, failover_after=40, max_lag=100)
+    summary, split, not_a_backup = preview(replicated(replicate=settings)).prospects
+    assert all(each in summary for each in ("20 s", "43 s", "100 s"))
+    assert "strict" in split
+    assert "edgectl volumes backup" in not_a_backup
+
+
+def test_no_recovery_is_promised_without_a_standby():
+    result = preview(replicated(), nodes=NODES[:1])
+    assert (result.prospects, len(result.warnings)) == ((), 1)
+
+
+def test_without_failover_it_names_the_promote_command():
+    summary, _ = preview(replicated(failover="none")).prospects
+    assert "edgectl volumes promote notes/data@NODE" in summary
+
+
+def test_strict_is_not_advised_where_it_is_refused():
+    assert "strict" not in str(preview(replicated(), UPLOADS, together=True).prospects)
+
+
+def test_replicated_volumes_are_not_said_to_stay_behind():
+    for result in (preview(replicated(), UPLOADS, together=True), preview(replicated(), backup())):
+        assert (result.warnings, result.notes) == ((), ())
+    independent = preview(replicated(), UPLOADS)
+    assert [e.split()[0] for e in (*independent.warnings, *independent.notes)] == ["web", "web:"]
+
+
+def test_the_failover_prediction_names_no_standby():
+    """The device with the original chooses its standbys, so the usual order does not apply."""
+    deployment = builders.deployment("notes", workloads=(replicated(),))
+    inputs = prediction.FailoverInput(deployment=deployment, nodes=NODES, places={DB: "n1"})
+    (line,) = prediction.describe_failover(inputs)
+    assert [each.name for each in NODES if each.name in line] == ["n1"]
+
+
+@pytest.mark.parametrize(
+    ("copies", "approved", "names"), [(1, (), "n2"), (2, (), "n2 n3"), (2, ("n2",), "n3")]
+)
+def test_too_few_approved_devices_get_the_approve_command(copies, approved, names):
+    (warning,) = preview(replicated(replicate=Replicate(copies=copies)), approved=approved).warnings
+    assert f"`edgectl node approve {names}`" in warning
+
+
+@pytest.mark.parametrize(
+    "changes", [{"site": "far"}, {"data": None}, {"scheduling": "drained"}, {"labels": {}}]
+)
+def test_approval_is_not_advised_for_an_unsuitable_device(changes):
+    labels = {"disk": "ssd"}
+    nodes = (device("n1", labels=labels), device("n2", **{"labels": labels, **changes}))
+    (warning,) = preview(replicated(require=labels), nodes=nodes, approved=()).warnings
+    assert "node approve" not in warning
+
+
+def test_a_standby_needs_the_secrets():
+    first = device("n1", sealed=frozenset({"notes/pw"}))
+    workload = replicated(secrets=SECRETS)
+    assert len(preview(workload, nodes=(first, device("n2"))).warnings) == 1
+    assert preview(workload, nodes=(first, replace(first, name="n2"))).warnings == ()
+
+
+def test_stopping_the_workload_that_replicates_a_group_warns():
+    web = replace(UPLOADS, failover="none")
+    db = replicated(failover="none")
+    before = builders.deployment("notes", workloads=(db, web), together=True)
+    (warning,) = preview(overrides.stop_workload(db), web, before=before, together=True).warnings
+    assert warning.startswith("web:")
+
+
+def test_joining_the_fleet_is_no_approval():
+    fleet = Fleet()
+    fleet.node("n1")
+    deployment = builders.deployment("notes", workloads=(replicated(),))
+    assert replication_plan.approved_devices(fleet.state.ledger, deployment) == {"n1"}
+
+
+def secret_holders(workloads, nodes):
+    deployment = builders.deployment("notes", workloads=workloads)
+    current = placement.held([deployment], {DB: "n1"})
+    candidates = recipients.RecipientCandidates(nodes=nodes, current=current)
+    return recipients.choose_recipients(deployment, "pw", candidates)
+
+
+def test_secrets_go_to_standbys_at_the_same_site():
+    nodes = (device("a1", site="far"), device("a2", site="far"), *NODES)
+    assert secret_holders((replicated(secrets=SECRETS),), nodes) == ("n1", "n2", "n3")
+
+
+def test_a_new_secret_of_the_unit_goes_to_the_device_that_has_the_copy():
+    nodes = (*NODES[:2], device("n3", data=(DataStatus(slots=(DB,), role="copy"),)))
+    assert secret_holders((replicated(secrets=SECRETS, takers=1),), nodes) == ("n1", "n3")
+    job = backup(secrets=SECRETS, takers=1)
+    assert secret_holders((job, replicated()), nodes) == ("n1", "n3")
