@@ -112,7 +112,8 @@ def sign_document(document: Document, signer: Signer) -> bytes:
 
 def extract_secret_record(secret: Secret, sealed: envelope.Envelope) -> bytes:
     """Return the record that a secret's signer added to its envelope, or b""."""
-    body, signers = msgspec.json.encode(summarise_secret(secret)), envelope.signers(sealed)
+    body = msgspec.json.encode(summarise_secret(secret))
+    signers = envelope.signers(sealed)
     record = envelope.decode(envelope.sign(RECORD_TYPE, body, ()))
     valid = tuple(
         signature

@@ -46,7 +46,8 @@ def configure(level: str | None, *, may_block: bool = True) -> None:
         if not may_block:
             handler.addFilter(_is_stderr_writable)
         _logger = logging.getLogger("tutti")
-        _logger.handlers, _logger.propagate = [handler], False
+        _logger.handlers = [handler]
+        _logger.propagate = False
         _logger.setLevel(logging.DEBUG)
 
 

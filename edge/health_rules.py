@@ -104,7 +104,8 @@ def check_hub_writes(storage: HubStorage) -> Diagnosis | None:
 
 def check_hub_disk(storage: HubStorage, margin: float = 1.0) -> Diagnosis | None:
     """Return a diagnosis if the hub has less than ``margin`` times the low disk threshold free."""
-    free, total = storage.disk_free, storage.disk_total
+    free = storage.disk_free
+    total = storage.disk_total
     if not total or free >= low_disk_threshold(total) * margin:
         return None
     return Diagnosis(

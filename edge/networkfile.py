@@ -131,7 +131,8 @@ def _wifis(value: object) -> tuple[Wifi, ...]:
 
 def _wifi(table: Mapping[str, Any]) -> Wifi:
     _reject_unknown(table, "wifi.", "ssid", "password")
-    ssid, password = table.get("ssid"), table.get("password", "")
+    ssid = table.get("ssid")
+    password = table.get("password", "")
     is_text = isinstance(ssid, str) and ssid.isprintable()
     if not is_text or not 0 < len(str(ssid).encode()) <= SSID_MAX:
         raise _unusable("wifi.ssid", f"{ssid!r}; it must have 1 to {SSID_MAX} bytes")

@@ -71,7 +71,8 @@ def diff_fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple
 
     With ``is_verbatim``, strings are not quoted and files are shown by their content.
     """
-    before, after = _flatten(old), _flatten(new)
+    before = _flatten(old)
+    after = _flatten(new)
     return tuple(
         _field(path, before.get(path), after.get(path), is_verbatim=is_verbatim)
         for path in sorted(before.keys() | after.keys())
@@ -179,7 +180,8 @@ def _field(path: str, old: object, new: object, *, is_verbatim: bool) -> FieldDi
         for value in (old, new)
     )
     if before == after:
-        before, after = _exact(old), _exact(new)
+        before = _exact(old)
+        after = _exact(new)
     return FieldDiff(path=MANIFEST_KEY_BY_FIELD_PATH.get(path, path), before=before, after=after)
 
 

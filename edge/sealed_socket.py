@@ -22,11 +22,13 @@ class SealedChannel:
         self, connection: socket.socket, key: bytes, timeout: float, *, is_server: bool
     ) -> None:
         """Exchange nonces. The server begins, when the daemon has handed it the socket."""
-        self._socket, self._is_server = connection, is_server
+        self._socket = connection
+        self._is_server = is_server
         self._sent = self._received = 0
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(timeout)
-        own, deadline = os.urandom(NONCE_BYTES), time.monotonic() + timeout
+        own = os.urandom(NONCE_BYTES)
+        deadline = time.monotonic() + timeout
         if is_server:
             connection.sendall(own)
             nonces = own + self._read(NONCE_BYTES, deadline)

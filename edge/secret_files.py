@@ -30,7 +30,8 @@ def is_seed_target(target: str) -> bool:
 
 def seed_secrets_by_path(workload: Workload, volume: str) -> dict[str, str]:
     """Return the secrets that are files of a volume's seed, by their path in the volume."""
-    prefix, secrets = f"{volume}:", workload.secrets.items()
+    prefix = f"{volume}:"
+    secrets = workload.secrets.items()
     return {at.removeprefix(prefix): name for name, at in secrets if at.startswith(prefix)}
 
 

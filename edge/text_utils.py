@@ -59,7 +59,8 @@ def explain_toml_error(text: str, error: ValueError) -> str:
     position = ERROR_POSITION_PATTERN.search(message)
     if position is None:
         return message
-    line, column = int(position[1]), int(position[2])
+    line = int(position[1])
+    column = int(position[2])
     if "key part" in message and _character_at(text, line, column) in {"", "}"}:
         return f"{message}; write an inline table on one line, without a trailing comma"
     return message + lookalike_character_hint(text, line, column)

@@ -33,7 +33,9 @@ ED25519_PKCS8 = bytes.fromhex("302e020100300506032b657004220420")
 # X509_V_FLAG_NO_CHECK_TIME in OpenSSL's x509_vfy.h; Python has no name for it.
 NO_CHECK_TIME = ssl.VerifyFlags(0x200000)
 CERTIFICATE_MAX = 16 * 1024  # bytes of PEM; ours have about 700
-SEQUENCE, INTEGER, VERSION = 0x30, 0x02, 0xA0
+SEQUENCE = 0x30
+INTEGER = 0x02
+VERSION = 0xA0
 # RFC 5280 section 4.1.2.5: two-digit years up to 2049, four digits from then on.
 TIME_FORMATS = {0x17: "%y%m%d%H%M%SZ", 0x18: "%Y%m%d%H%M%SZ"}
 CENTURY_TURN = 2050
@@ -208,7 +210,8 @@ class _Element(NamedTuple):
 def _read(body: bytes, *tags: int) -> _Element:
     if len(body) < 2 or body[0] not in tags:  # noqa: PLR2004 - a tag and a length
         raise WireError("cannot read a certificate: invalid DER (RFC 5280)")
-    start, length = 2, body[1]
+    start = 2
+    length = body[1]
     if length >= LONG_LENGTH:
         start += min(length - LONG_LENGTH, LENGTH_BYTES_MAX)
         length = int.from_bytes(body[2:start])

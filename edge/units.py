@@ -6,8 +6,12 @@ manifest. `format_mib`, `format_size` and `format_duration` round, for display o
 
 from edge.text_utils import pluralise
 
-KIB, MIB, GIB = 1024, 1024**2, 1024**3
-MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
+KIB = 1024
+MIB = 1024**2
+GIB = 1024**3
+MINUTE = 60.0
+HOUR = 3600.0
+DAY = 86_400.0
 SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
 DECIMAL_DISPLAY_THRESHOLD = 10  # larger numbers are shown without a decimal

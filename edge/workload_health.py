@@ -103,7 +103,8 @@ def _outages(
         wanted = [row for row in group if row.wanted]  # none if it was stopped on purpose
         if not wanted or any(_is_available(row, fleet.now) for row in group):
             continue
-        first, at_site = wanted[0], f" at {site}" if site else ""
+        first = wanted[0]
+        at_site = f" at {site}" if site else ""
         place = f" on {first.node}" if first.node else ""
         cause = f"{first.replica}{place} is {first.state}"
         cause += f": {first.reason}" if first.reason else ""
@@ -190,7 +191,8 @@ def _missed_run(
     is_skipped = bool(started_at) and (row.state == "running" or due_at < job.ended_at)
     if now <= (due_at if is_skipped else deadline) + schedule.jitter(run, row.node):
         return
-    name, due = f"{row.deployment}/{row.workload}", schedule.format_local_time(due_at, run.zone)
+    name = f"{row.deployment}/{row.workload}"
+    due = schedule.format_local_time(due_at, run.zone)
     place = f" on {row.node}" if row.node else ""
     cause = ": the previous run had not finished" if is_skipped else ""
     yield WorkloadProblem(

@@ -23,7 +23,8 @@ from hub.usage import SETTING_FLAGS, parser
 if TYPE_CHECKING:
     from hub.store.database import Database
 
-EXIT_FAILURE, EXIT_NOT_FOUND = 1, 3
+EXIT_FAILURE = 1
+EXIT_NOT_FOUND = 3
 ONE_TIME_CODE_BYTES = 15  # 120 bits, too many to guess
 ROOT_KEY_FINGERPRINT_PATTERN = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE_UMASK = 0o077  # new files are readable by their owner only
@@ -265,7 +266,8 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     config = settings.load(os.environ, overrides, contents.get(SETTINGS_FILE, b""))
     if any(flags.values()):
         contents[SETTINGS_FILE] = settings.render_toml(config).encode()
-    sqlite, revoke_at = config.state / SQLITE_FILE, None if options.keep_access else time.time()
+    sqlite = config.state / SQLITE_FILE
+    revoke_at = None if options.keep_access else time.time()
     images = blob_backup.blobs_folder(options.file)
     if images.is_dir() and not identity.hub_identity_exists(config.state):
         blob_backup.copy_store(images, config.state / FOLDER, is_mirror=False)

@@ -202,7 +202,8 @@ async def _serve(
     api = Api(writer, hub_info)
     dashboard = DashboardService(writer, api, hub_info)
     context = identity.server_tls_context(writer.identity)
-    address, counters = settings.api_address, writer.backlog.counters
+    address = settings.api_address
+    counters = writer.backlog.counters
     listener = leader.listener if leader else server.bind(address.host, address.port)
     is_hub = leader.is_known_hub_address if leader else None
     serving = server.serve_https(api.app, listener, context, counters, is_hub=is_hub)

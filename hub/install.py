@@ -21,7 +21,8 @@ from hub.broker import apparmor
 from hub.keys import identity
 from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
 
-PROGRAM, UNIT_NAME = "edge-hub", "edge-hub.service"
+PROGRAM = "edge-hub"
+UNIT_NAME = "edge-hub.service"
 SYSTEMD_UNIT_DIR = Path(__file__).parent / "systemd"
 PRIVATE_STATE_DIR = Path("/var/lib/private")
 """Where systemd keeps the state of a service with ``DynamicUser=``."""

@@ -25,7 +25,9 @@ from edge.units import GIB, MIB
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
 ENV_PREFIX = "EDGE_HUB_"
-API_PORT, BROKER_PORT, RELAY_PORT = 8443, 8883, 8500
+API_PORT = 8443
+BROKER_PORT = 8883
+RELAY_PORT = 8500
 LOOPBACK = ("localhost", "127.0.0.1")
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
 POSTGRES_SCHEMES = ("postgresql://", "postgres://")

@@ -48,7 +48,8 @@ class PairwiseKeyCipher:
 
     def set_member_keys(self, roster: SiteMemberList) -> None:
         """Derive a shared key with each device of the site, reusing unchanged keys."""
-        before, self._keys = self._keys, {}
+        before = self._keys
+        self._keys = {}
         self._signers = {member.device: member.sign for member in roster.members.values()}
         for member in roster.members.values():
             known = before.get(member.device)

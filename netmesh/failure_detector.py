@@ -23,7 +23,8 @@ LOSS_RATE_MAX = 0.75
 LOSS_SMOOTHING_FACTOR = 1 / 12  # of the newest probe in the moving average
 RTT_WEIGHT, RTT_DEVIATION_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
 INITIAL_PROBE_TIMEOUT = 0.3  # seconds, before any round trip was measured
-TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
+TIMEOUT_MIN = 0.05
+TIMEOUT_MAX = 2.0
 SUSPECT_SCORE_THRESHOLD = 6.0  # nats: 1 in 400
 DEAD_SCORE_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
 DEAD_TIMEOUT_MIN = 0.8
@@ -55,7 +56,8 @@ class LinkQualityEstimate(Struct):
     def record_rtt(self, seconds: float) -> None:
         """Record a round-trip time without changing the loss estimate."""
         if not self.rtt:
-            self.rtt, self.rtt_deviation = seconds, seconds / 2
+            self.rtt = seconds
+            self.rtt_deviation = seconds / 2
             return
         self.rtt_deviation += RTT_DEVIATION_WEIGHT * (abs(seconds - self.rtt) - self.rtt_deviation)
         self.rtt += RTT_WEIGHT * (seconds - self.rtt)

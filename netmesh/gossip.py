@@ -134,7 +134,8 @@ class GossipStore(Struct, kw_only=True):
 
     def withdraw_deferred(self) -> tuple[GossipEntry, ...]:
         """Withdraw the entries from before the restart that have not been announced again."""
-        deferred, self._deferred = self._deferred or set(), None
+        deferred = self._deferred or set()
+        self._deferred = None
         own = self.device_entries(self.me).entries
         return tuple(self.announce(key, b"") for key in sorted(deferred - own.keys()))
 

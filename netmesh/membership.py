@@ -107,7 +107,9 @@ class Membership:
 
     def __post_init__(self) -> None:
         """Create the gossip, transport and probing components, with no peers yet."""
-        me, rng, neighbours = self.me.device, self.rng, self.neighbours
+        me = self.me.device
+        rng = self.rng
+        neighbours = self.neighbours
         self.gossip = GossipStore(me=me, cipher=self.cipher, sequence=self.me.sequence)
         self.transport = MeshTransport(
             me=me, rng=rng, cipher=self.cipher, gossip=self.gossip, neighbours=neighbours
@@ -125,7 +127,8 @@ class Membership:
     @property
     def deadline(self) -> float:
         """Return when to call `tick` next."""
-        soonest, sends_handshakes = self.prober.deadline, self.settings.sends_handshakes
+        soonest = self.prober.deadline
+        sends_handshakes = self.settings.sends_handshakes
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
                 due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
@@ -225,7 +228,8 @@ class Membership:
 
     def view(self, now: float) -> MeshView:
         """Return a snapshot of the site as this device sees it."""
-        peers, values = {}, {}
+        peers = {}
+        values = {}
         for device, neighbour in self.neighbours.items():
             beat = self.gossip.current_entry(device, HEARTBEAT_KEY)
             peers[device] = neighbour.snapshot(wire.encode_gossip_entry(beat) if beat else b"")
@@ -294,13 +298,16 @@ class Membership:
 
     def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
         """Record that a member is alive, whatever its datagram contains."""
-        sender, payload = received.sender, received.payload
+        sender = received.sender
+        payload = received.payload
         before = (sender.state, sender.flags, sender.address)
         was_isolated = self._is_isolated(now)
         share_before = None if sender.state == "alive" else self._compare_with_half()
         self._heard_at = now
-        sender.heard_at, sender.path = now, received.route.via
-        sender.flags, sender.incarnation = payload.flags, payload.incarnation
+        sender.heard_at = now
+        sender.path = received.route.via
+        sender.flags = payload.flags
+        sender.incarnation = payload.incarnation
         if received.route.via == "direct" and received.route.address:
             sender.set_address(received.route.address)
         if sender.failure_check is not None:
@@ -336,7 +343,9 @@ class Membership:
         return [*effects, *self._start_sync(sender, now)]
 
     def _handle_body(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
-        sender, body, route = received.sender, received.payload.body, received.route
+        sender = received.sender
+        body = received.payload.body
+        route = received.route
         effects: list[MeshIoAction] = []
         match body:
             case wire.Ping():

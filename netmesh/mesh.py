@@ -185,7 +185,9 @@ class Mesh(Struct, kw_only=True):
         return machine
 
     def _serve(self, machine: Membership) -> None:
-        waiting, incoming, viewed_at = select.poll(), select.poll(), float("-inf")
+        waiting = select.poll()
+        incoming = select.poll()
+        viewed_at = float("-inf")
         waiting.register(self._wakeup_pipe[0], select.POLLIN)
         for item in (waiting, incoming):
             item.register(self._open_socket, select.POLLIN)
@@ -204,7 +206,8 @@ class Mesh(Struct, kw_only=True):
                 effects += machine.tick(now)
             is_changed = any(isinstance(item, ViewChanged) for item in effects)
             if is_changed or now - viewed_at >= VIEW_REFRESH_INTERVAL:
-                self.view, viewed_at = machine.view(now), now
+                self.view = machine.view(now)
+                viewed_at = now
                 self.refused = dict(machine.transport.refused)
             self._perform(effects)
             if is_changed:

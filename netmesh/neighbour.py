@@ -40,7 +40,9 @@ class PeerSession(Struct):
                 return False
             if self.id:
                 self.past = [*self.past, self.id][-PAST_SESSIONS_MAX:]
-            self.id, self.highest, self.seen = session, -1, 0
+            self.id = session
+            self.highest = -1
+            self.seen = 0
         if count > self.highest:
             shift = min(count - self.highest, REPLAY_WINDOW)
             self.seen = ((self.seen << shift) | 1) & (2**REPLAY_WINDOW - 1)
@@ -182,12 +184,15 @@ class Neighbour(Struct, kw_only=True):
     def retry_handshake(self, now: float) -> None:
         """Make the next handshake with an unreachable neighbour due now, without back-off."""
         if not self.is_reachable:
-            self.handshake_at, self.handshake_interval = now, FIRST_HANDSHAKE_INTERVAL
+            self.handshake_at = now
+            self.handshake_interval = FIRST_HANDSHAKE_INTERVAL
 
     def set_state(self, state: PeerState, reason: str, now: float) -> None:
         """Set the neighbour's state; an unchanged state keeps its start time and reason."""
         if self.state != state:
-            self.state, self.since, self.reason = state, now, reason
+            self.state = state
+            self.since = now
+            self.reason = reason
 
     def record_reply(self, route: Route, now: float) -> None:
         """Record a reply to a probe, and the route that it took."""

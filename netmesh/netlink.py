@@ -13,10 +13,14 @@ from collections.abc import Iterator
 
 from netmesh.addresses import Interface, InterfaceAddress, NetworkState
 
-RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE = 18, 22, 26
+RTM_GETLINK = 18
+RTM_GETADDR = 22
+RTM_GETROUTE = 26
 DUMP_FLAGS = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
-NLMSG_ERROR, NLMSG_DONE = 2, 3
-NLMSG_HEADER, ATTRIBUTE_HEADER = struct.Struct("=IHHII"), struct.Struct("=HH")
+NLMSG_ERROR = 2
+NLMSG_DONE = 3
+NLMSG_HEADER = struct.Struct("=IHHII")
+ATTRIBUTE_HEADER = struct.Struct("=HH")
 IFINFOMSG_STRUCT = struct.Struct("=BxHiII")  # family, type, index, flags, change
 IFADDRMSG_STRUCT = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
 RTMSG_STRUCT = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
@@ -24,12 +28,19 @@ BUFFER_BYTES = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
 NETLINK_TIMEOUT = 5.0  # seconds; the kernel replies at once
 UINT32_STRUCT = struct.Struct("=I")
 
-IFF_UP, IFF_POINTOPOINT, IFF_RUNNING = 0x1, 0x10, 0x40
-IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND = 10, 18, 1
-IFA_ADDRESS, IFA_LOCAL = 1, 2
-IFA_F_SECONDARY, IFA_F_DEPRECATED = 0x01, 0x20
+IFF_UP = 0x1
+IFF_POINTOPOINT = 0x10
+IFF_RUNNING = 0x40
+IFLA_MASTER = 10
+IFLA_LINKINFO = 18
+IFLA_INFO_KIND = 1
+IFA_ADDRESS = 1
+IFA_LOCAL = 2
+IFA_F_SECONDARY = 0x01
+IFA_F_DEPRECATED = 0x20
 IFA_F_UNUSABLE = 0x48  # tentative, or a duplicate
-RTA_OIF, RTN_UNICAST = 4, 1
+RTA_OIF = 4
+RTN_UNICAST = 1
 NLA_TYPE_MASK = 0x3FFF
 ADDRESS_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
@@ -37,7 +48,8 @@ ADDRESS_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 def read_network_state() -> NetworkState:
     """Return the current network state, or an empty one if netlink fails."""
     try:
-        links, addresses = tuple(_interfaces()), tuple(_addresses())
+        links = tuple(_interfaces())
+        addresses = tuple(_addresses())
         return NetworkState(interfaces=links, addresses=addresses, gateways=frozenset(_gateways()))
     except OSError:  # a sandbox without netlink
         return NetworkState()

@@ -155,7 +155,8 @@ class Prober(Struct, kw_only=True):
         if probe is None or probe.device != sender.device:
             return
         del probes[number]
-        self.answered_at, self._misses = now, 0
+        self.answered_at = now
+        self._misses = 0
         self.health = max(0.0, self.health - 0.1)
         if probe.route.via == "direct":
             seconds = now - probe.sent_at
@@ -201,7 +202,8 @@ class Prober(Struct, kw_only=True):
 
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether an unresponsive device has missed enough probes to be declared dead."""
-        check, silent_for = target.failure_check, now - target.heard_at
+        check = target.failure_check
+        silent_for = now - target.heard_at
         is_restarting = target.flags & wire.FLAG_RESTARTING
         if check is None or (is_restarting and silent_for < PEER_RESTART_GRACE_PERIOD):
             return False
@@ -245,7 +247,8 @@ class Prober(Struct, kw_only=True):
     ) -> list[SendInstruction]:
         """Send the next round of a failure check, on the paths that are due."""
         number = check.rounds
-        check.rounds, check.last_round_at = number + 1, now
+        check.rounds = number + 1
+        check.last_round_at = now
         sent = self.probe(target, target.direct_route, now)
         if number % INDIRECT_ROUNDS == 0:
             forwarders = self._forwarders(target)

@@ -155,7 +155,8 @@ class MeshTransport:
         header = DatagramHeader(wire.hash_device_id(self.me), self.session, self.count)
         self.count += 1
         if self.count == 2**32:
-            self.session, self.count = self.rng.randbytes(wire.SESSION_BYTES), 0
+            self.session = self.rng.randbytes(wire.SESSION_BYTES)
+            self.count = 0
         return self.cipher.seal(to.device, wire.encode_header(header), wire.encode(payload))
 
     def _refuse(self, reason: str) -> list[SendInstruction]:
@@ -170,7 +171,8 @@ def _batches(gossip: Iterable[Gossip]) -> Iterable[tuple[Gossip, ...]]:
         length = wire.encoded_size(item)
         if batch and length > room:
             yield tuple(batch)
-            batch, room = [], GOSSIP_DATAGRAM_BYTES
+            batch = []
+            room = GOSSIP_DATAGRAM_BYTES
         batch.append(item)
         room -= length
     if batch:

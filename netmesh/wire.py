@@ -15,7 +15,8 @@ from msgspec import Meta
 
 PROTOCOL_VERSION = 1
 DATAGRAM_BYTES_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
-ID_HASH_BYTES, SESSION_BYTES = 8, 8
+ID_HASH_BYTES = 8
+SESSION_BYTES = 8
 HEADER_BYTES = 1 + ID_HASH_BYTES + SESSION_BYTES + 4
 AUTH_TAG_BYTES = 16  # Poly1305
 APP_MESSAGE_BYTES_MAX = 600  # bytes of one application message
@@ -162,7 +163,8 @@ def decode_header(datagram: bytes) -> DatagramHeader | None:
     shortest = HEADER_BYTES + AUTH_TAG_BYTES
     if not shortest < len(datagram) <= DATAGRAM_BYTES_MAX or datagram[0] != PROTOCOL_VERSION:
         return None
-    middle, end = 1 + ID_HASH_BYTES, HEADER_BYTES - 4
+    middle = 1 + ID_HASH_BYTES
+    end = HEADER_BYTES - 4
     count = int.from_bytes(datagram[end:HEADER_BYTES], "big")
     return DatagramHeader(hint=datagram[1:middle], session=datagram[middle:end], count=count)
 

@@ -34,7 +34,9 @@ from node.device.device import Device, is_bound_to_fleet, lock_state_folder, ope
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 
-FAILURE, NOT_ALLOWED, UNREACHABLE = 1, 4, 5
+FAILURE = 1
+NOT_ALLOWED = 4
+UNREACHABLE = 5
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
 HANDOVER_POLL_INTERVAL = 0.2
@@ -339,7 +341,8 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
     pid = status.daemon_pid(config.run)
     os.kill(pid, signal.SIGUSR1)
     print("edge-node: moving replicas to other devices at this site", file=sys.stderr)
-    until, site = time.monotonic() + options.within, dict[str, Any]()
+    until = time.monotonic() + options.within
+    site = dict[str, Any]()
     while time.monotonic() < until:
         time.sleep(HANDOVER_POLL_INTERVAL)
         site = status.read(config.run).get("site_view", {})

@@ -13,7 +13,8 @@ from edge.remote.bodies import PromoteVolumeRequest
 from node import status
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
-REPLY_TIMEOUT, POLL_INTERVAL = 30.0, 0.1
+REPLY_TIMEOUT = 30.0
+POLL_INTERVAL = 0.1
 
 
 def promote(run: Path, name: str, *, allow_empty: bool, allow_damaged: bool) -> str:

@@ -25,8 +25,10 @@ EVENTS_FILE = journal.EVENTS_FILE
 
 def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:
     """Return the daemon's status; ``hub`` describes the hub connection."""
-    device, ledger = agent.device_status(), agent.ledger
-    trust, bake = ledger.trust, agent.rollouts.bake
+    device = agent.device_status()
+    ledger = agent.ledger
+    trust = ledger.trust
+    bake = agent.rollouts.bake
     return {
         "name": device.name,
         "device": agent.device.identity.device,

@@ -54,7 +54,9 @@ class LeaderImages(Struct, frozen=True, kw_only=True):
     images: Annotated[dict[Digest, frozenset[str]], doc("the scopes that may use each image")]
 
 
-UPGRADE_USER, FALLBACK_USER, DEVICES_USER = "(upgrade)", "(fallback)", "(devices)"
+UPGRADE_USER = "(upgrade)"
+FALLBACK_USER = "(fallback)"
+DEVICES_USER = "(devices)"
 RELEASE_USERS = {
     UPGRADE_USER: "upgrade {}",
     FALLBACK_USER: "fallback of upgrade {}",

@@ -23,7 +23,8 @@ GOOD_RATIO = 0.002
 """If the quick zstd level shrinks a piece to this fraction, the slow level is not tried."""
 VERSION_PATTERN = re.compile(rb"[0-9a-f]{8,}|\d+")
 """Matches the parts of a file name that change between versions: ``libblas-6bb31eeb.so.3``."""
-TAR_BLOCK, NAME_MAX_BYTES = 512, 8192
+TAR_BLOCK = 512
+NAME_MAX_BYTES = 8192
 PAX_PATH_PATTERN = re.compile(rb"^\d+ path=(.*)$", re.MULTILINE)
 ANCHOR_PATTERN = re.compile(rb"\x9d[\x40-\x47].{14}", re.DOTALL)
 """Matches about once in 8 KiB of compressed data, wherever that data has moved."""
@@ -52,7 +53,8 @@ def pack_delta(blob: BinaryIO, bases: Mapping[str, BinaryIO]) -> Iterator[bytes]
     """
     digests = list(bases)[: packs.BASES_MAX]
     files = [bases[each] for each in digests]
-    matches, anchored = _match_members(blob, files), _match_anchors(blob, files)
+    matches = _match_members(blob, files)
+    anchored = _match_anchors(blob, files)
     found = (each for ranges in anchored.values() for each in ranges)
     used = sorted({each[0] for each in (*found, *(match.predecessor for match in matches))})
     positions = {index: position for position, index in enumerate(used)}
@@ -88,7 +90,9 @@ def open_ranges(read: ReadRange, size: int) -> BinaryIO:
 class _RangeFile(io.RawIOBase):
     def __init__(self, read: ReadRange, size: int) -> None:
         super().__init__()
-        self._read, self._size, self._offset = read, size, 0
+        self._read = read
+        self._size = size
+        self._offset = 0
 
     def readable(self) -> bool:
         return True
@@ -156,7 +160,8 @@ def _match_members(blob: BinaryIO, bases: Sequence[BinaryIO]) -> list[_Match]:
 
 def _members(blob: BinaryIO) -> Iterator[_Member]:
     """Yield the members of a tar archive with their headers; any other blob is one member."""
-    size, start = blob.seek(0, io.SEEK_END), 0
+    size = blob.seek(0, io.SEEK_END)
+    start = 0
     for name, length, end in _tar_entries(file_reader(blob), size):
         moved = (name.rpartition(b"/")[2], length)
         yield _Member((name, (VERSION_PATTERN.sub(b"#", name),), moved), start, end)
@@ -170,12 +175,15 @@ def _tar_entries(read: ReadRange, size: int) -> Iterator[tuple[bytes, int, int]]
 
     `tarfile` takes five times as long. A misread header only makes the delta larger.
     """
-    offset, long_name = 0, b""
+    offset = 0
+    long_name = b""
     while (header := read(offset, TAR_BLOCK))[257:262] == b"ustar":
-        digits, kind = header[124:136].strip(b" \0"), header[156:157]
+        digits = header[124:136].strip(b" \0")
+        kind = header[156:157]
         if digits.strip(b"01234567"):
             return
-        length, content = int(digits or b"0", 8), offset + TAR_BLOCK
+        length = int(digits or b"0", 8)
+        content = offset + TAR_BLOCK
         offset = content + length + -length % TAR_BLOCK
         if offset > size:
             return
@@ -199,7 +207,8 @@ def _prefix_ranges(matches: Sequence[_Match], start: int, end: int) -> list[Base
     last = bisect.bisect_left(matches, end, key=lambda each: each.start)
     for match in matches[first:last]:
         index, offset, length = match.predecessor
-        low, high = max(start, match.start) - match.start, min(end, match.end) - match.start
+        low = max(start, match.start) - match.start
+        high = min(end, match.end) - match.start
         margin = MARGIN_BYTES if high - low == PIECE_BYTES else MARGIN_BYTES // 2
         scale = length / (match.end - match.start)
         low = max(0, int(low * scale) - margin)

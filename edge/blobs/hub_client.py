@@ -81,7 +81,8 @@ class BlobClient:
 
     def __init__(self, connect: Connect, login: Login) -> None:
         """Store the callbacks without connecting."""
-        self._connect, self._login = connect, login
+        self._connect = connect
+        self._login = login
         self._connection: http.client.HTTPConnection | None = None
         self._authorization = ""
 
@@ -155,7 +156,8 @@ class BlobClient:
         """
         from edge.blobs import deltas  # noqa: PLC0415 - devices do not make deltas here
 
-        size, sent = blob.seek(0, io.SEEK_END), 0
+        size = blob.seek(0, io.SEEK_END)
+        sent = 0
         path = f"/v1/blobs/{digest}?size={size}&first_piece="
         first = 0
         if size > packs.PIECE_BYTES:  # a pack without pieces asks where to resume
@@ -168,7 +170,8 @@ class BlobClient:
         try:
             for body, count in _batches(records):
                 status = self._upload(f"{path}{first}", body)
-                first, sent = first + count, sent + len(body)
+                first = first + count
+                sent = sent + len(body)
                 progress(min(size, status.pieces * packs.PIECE_BYTES))
                 if status.stored:
                     return sent
@@ -280,7 +283,8 @@ def connect_to_hub(
     errors: list[Exception] = []
     for url, name in endpoints:
         parts = urlsplit(url)
-        host, port = parts.hostname or "", parts.port or DEFAULT_PORT
+        host = parts.hostname or ""
+        port = parts.port or DEFAULT_PORT
         connection = http.client.HTTPConnection(host, port)
         connection.auto_open = 0  # it would reconnect without TLS
         try:
@@ -305,11 +309,14 @@ def _connect_tls(context: ssl.SSLContext, name: str, port: int, address: str) ->
 
 def _batches(records: Iterator[bytes]) -> Iterator[tuple[bytes, int]]:
     """Split a pack into smaller packs; yield each with its number of pieces."""
-    header, pieces, is_first = next(records), list[bytes](), True
+    header = next(records)
+    pieces = list[bytes]()
+    is_first = True
     for record in records:
         pieces.append(record)
         if len(pieces) == api.UPLOAD_PIECES_MAX or sum(map(len, pieces)) >= UPLOAD_BATCH_BYTES:
             yield b"".join((header, *pieces)), len(pieces)
-            pieces, is_first = [], False
+            pieces = []
+            is_first = False
     if pieces or is_first:
         yield b"".join((header, *pieces)), len(pieces)

@@ -59,7 +59,8 @@ class ChunkStream:
 
     def __init__(self, chunks: Iterable[bytes]) -> None:
         """Create the stream without reading a chunk."""
-        self._chunks, self._current = iter(chunks), io.BytesIO()
+        self._chunks = iter(chunks)
+        self._current = io.BytesIO()
 
     def read(self, size: int, /) -> bytes:
         """Return up to ``size`` bytes, or b"" at the end."""
@@ -114,7 +115,8 @@ def unpack(
 
 def verify(parts: Iterable[bytes], digest: str, size: int) -> Iterator[bytes]:
     """Yield a blob's parts, but the last one only if the blob has this digest and size."""
-    checksum, remaining = hashlib.sha256(), size
+    checksum = hashlib.sha256()
+    remaining = size
     last = b""
     for part in parts:
         checksum.update(part)
@@ -143,7 +145,8 @@ def pack_whole(read: ReadRange, size: int, level: int, first_piece: int = 0) -> 
 
 def compress(part: bytes, level: int, prefix: bytes = b"") -> bytes:
     """Return one zstd frame."""
-    option, dictionary = zstd.CompressionParameter, _dictionary(prefix)
+    option = zstd.CompressionParameter
+    dictionary = _dictionary(prefix)
     options: dict[int, int] = {
         option.compression_level: level,
         option.window_log: WINDOW_LOG,

@@ -63,10 +63,12 @@ def layer_digests(store: Path) -> frozenset[str]:
 
 def layer_chain(image: StorageEntry, layers: Mapping[str, StorageEntry]) -> Iterator[str]:
     """Yield the IDs of an image's layers, from the top down."""
-    at, left = image.layer, len(layers)
+    at = image.layer
+    left = len(layers)
     while at and left:
         yield at
-        at, left = layers[at].parent if at in layers else "", left - 1
+        at = layers[at].parent if at in layers else ""
+        left = left - 1
 
 
 def images_with_layers(store: Path, diff_ids: Collection[str]) -> tuple[str, ...]:

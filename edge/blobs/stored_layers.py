@@ -68,7 +68,8 @@ class StoredLayer:
 
     def __init__(self, store: Path, entry: StorageEntry) -> None:
         self.size = entry.diff_size
-        self._store, self._entry = store, entry
+        self._store = store
+        self._entry = entry
         self._folder = Path()
         self._offsets = array("Q")
         self._blocks: list[bytes] = []
@@ -94,7 +95,8 @@ class StoredLayer:
         for number in range(first, bisect.bisect_left(self._offsets, end)):
             offset = self._offsets[number]
             for entry in self._block(number):
-                low, high = max(start - offset, 0), min(end - offset, entry.length)
+                low = max(start - offset, 0)
+                high = min(end - offset, entry.length)
                 offset += entry.length
                 if low >= high:
                     continue
@@ -110,14 +112,17 @@ class StoredLayer:
         folder = podman_store.layer_folder(self._store, self._entry.id)
         if folder is None:
             raise ValueError("only Podman can read this storage driver's files")
-        offsets, blocks, offset = array("Q"), [], 0
+        offsets = array("Q")
+        blocks = []
+        offset = 0
         with gzip.open(path) as file:
             while lines := list(islice(file, BLOCK_ENTRIES)):
                 offsets.append(offset)
                 offset += sum(_ENTRY_DECODER.decode(each).length for each in lines)
                 blocks.append(zlib.compress(b"".join(lines), 1))
         self._folder = folder
-        self._offsets, self._blocks = offsets, blocks
+        self._offsets = offsets
+        self._blocks = blocks
 
     def _decode_block(self, number: int) -> list[_Entry]:
         return _ENTRY_DECODER.decode_lines(zlib.decompress(self._blocks[number]))

@@ -25,7 +25,9 @@ from edge.errors import TrustError, WireError
 from edge.units import MIB
 
 FORMAT_VERSION = 1
-INDEX_FILE, CATALOG_FILE, REPORTS_FOLDER = "index.json", "catalog.bin", "tutti-reports"
+INDEX_FILE = "index.json"
+CATALOG_FILE = "catalog.bin"
+REPORTS_FOLDER = "tutti-reports"
 SEALED_SUFFIX = ".box"
 FILE_MAX_BYTES = 1024 * MIB  # FAT32 allows less than 4 GiB
 INDEX_MAX_BYTES = 1 * MIB

@@ -27,7 +27,8 @@ def find_bundle(root: Path, fleet: str, site: str) -> OfflineBundle:
     """Return a site's newest complete bundle; ``root`` is the folder that it was exported to."""
     is_bundle = layout.FOLDER_NAME.fullmatch(root.name) and is_complete(root)
     folders = [root] if is_bundle else [folder for _, folder in bundle_folders(root, site)]
-    unfinished, others = "", []
+    unfinished = ""
+    others = []
     for folder in reversed(folders):
         if not is_complete(folder):
             unfinished = unfinished or folder.name
@@ -62,7 +63,8 @@ def read_index(folder: Path) -> BundleIndex:
 
 def read_chunks(folder: Path, entry: IndexEntry) -> Iterator[bytes]:
     """Yield a file's content, then raise `BundleError` unless it matches the index."""
-    checksum, remaining = hashlib.sha256(), entry.size
+    checksum = hashlib.sha256()
+    remaining = entry.size
     with media.open_file(folder, entry.name) as file:
         while remaining and (chunk := file.read(min(CHUNK_BYTES, remaining))):
             checksum.update(chunk)

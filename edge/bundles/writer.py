@@ -29,7 +29,9 @@ class BundleWriter:
         self._key = sealing.new_key()
         self._file_max_bytes = file_max_bytes
         self._files: list[IndexEntry] = []
-        self._pack_number, self._pack_size, self._pack_checksum = 0, 0, hashlib.sha256()
+        self._pack_number = 0
+        self._pack_size = 0
+        self._pack_checksum = hashlib.sha256()
 
     def add_layer(self, digest: str, pieces: Iterable[bytes]) -> None:
         """Add the encoded `Piece` records of a whole pack, without its header."""
@@ -70,7 +72,8 @@ class BundleWriter:
         box = sealing.lock(self._key, record)
         if self._pack_size + len(box) > self._file_max_bytes:
             self._finish_pack_file()
-        path, offset = self.folder / layout.pack_file(self._pack_number), self._pack_size
+        path = self.folder / layout.pack_file(self._pack_number)
+        offset = self._pack_size
         with media.writing(path), path.open("ab") as file:
             file.write(box)
         self._pack_size += len(box)

@@ -113,7 +113,8 @@ def run_checks(snapshot: DoctorInput) -> tuple[Finding, ...]:
 
 
 def _key(fleet: DoctorInput) -> Iterator[Finding]:
-    name, ends = fleet.operator, fleet.key_ends_at
+    name = fleet.operator
+    ends = fleet.key_ends_at
     if ends is None:
         text = "this machine's key is not a trusted operator key"
         yield problem_finding(
@@ -541,7 +542,8 @@ def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
         risk = "its replicas cannot fail over to them"
         yield problem_finding("deployments", f"{text}; {risk}", "deploy a working revision")
     if lapsed := fleet.lapsed_revisions:
-        names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]
+        names = _list_names(sorted(lapsed))
+        why = lapsed[min(lapsed)]
         advice = "deploy again, or renew an expired key: edgectl operator renew, deploy-key renew"
         yield warning_finding("deployments", f"new devices cannot run {names}: {why}", advice)
     refused = sorted(fleet.would_be_refused.items())
@@ -625,7 +627,8 @@ def _rollouts(fleet: DoctorInput) -> Iterator[Finding]:
 def _blocked_rollouts(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the rollouts that lack the devices or the health reports to continue."""
     for row in fleet.rollouts:
-        subject, newest = f"{row.name}: revision {row.version}", fleet.deployments.get(row.name)
+        subject = f"{row.name}: revision {row.version}"
+        newest = fleet.deployments.get(row.name)
         is_stalled = row.phase == "paused" and not outcome.is_paused_by_operator(row)
         if row.stranded:
             problem, command = outcome.diagnose_blocked_devices(row)
@@ -637,7 +640,8 @@ def _blocked_rollouts(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _upgrades(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the versions in use, and the devices that hold up the newest upgrade."""
-    current, advice = fleet.upgrade, "edgectl upgrade status"
+    current = fleet.upgrade
+    advice = "edgectl upgrade status"
     versions = Counter(row.version for row in fleet.nodes if row.version and row.state != "revoked")
     if versions:
         counts = (f"{key} on {pluralise(count, 'device')}" for key, count in versions.most_common())
@@ -662,7 +666,8 @@ def _logins(fleet: DoctorInput) -> Iterator[Finding]:
 def _voters(fleet: DoctorInput) -> Iterator[Finding]:
     online = {row.name for row in fleet.nodes if row.reporting}
     for voting in fleet.voters:
-        site, advice = voting.site, f"edgectl site voters {voting.site}"
+        site = voting.site
+        advice = f"edgectl site voters {voting.site}"
         offline = sorted(set(voting.voters) - online)
         if not voting.version:
             text = (

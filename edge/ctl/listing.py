@@ -82,7 +82,8 @@ class _ChangeLog(Generic[Row]):
 
     def show(self, rows: Sequence[Row]) -> None:
         """Print the changed rows, and the header the first time."""
-        listing, known = self._listing, {self._key(row): row for row in rows}
+        listing = self._listing
+        known = {self._key(row): row for row in rows}
         after = {key: self._stable_fields(row) for key, row in known.items()}
         changed, removed = diff_row_keys(self._seen or {}, after)
         titles, *lines = listing.table(rows).split("\n")

@@ -95,7 +95,8 @@ class ParsedParam(click.ParamType[ParsedT]):
 
     def __init__(self, name: str, parse: Callable[[str], ParsedT]) -> None:
         """``name`` appears in ``--help``; ``parse`` raises `click.BadParameter` on bad input."""
-        self.name, self._parse = name, parse
+        self.name = name
+        self._parse = parse
 
     def convert(self, value: object, param: Parameter | None, ctx: Context | None) -> ParsedT:  # noqa: ARG002
         return self._parse(str(value))

@@ -83,7 +83,8 @@ def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature
     Annotations are read directly, because having msgspec resolve them for every type
     would slow down each start.
     """
-    features, known = {}, list(shapes)
+    features = {}
+    known = list(shapes)
     for shape in known:  # grows during the loop
         for name, kind in shape.__annotations__.items():
             known += [each for each in _structs_in(kind) if each not in known]
@@ -200,7 +201,8 @@ def downgrade_report(report: Report, supported: Notice) -> Report:
     if report.upgrade is None or downgraded.upgrade is not None:
         return downgraded
     # One old device in the fleet must not hide the upgrade status of all others.
-    text, length = msgspec.json.encode(report.upgrade).decode(), UPGRADE_PIECE_LENGTH
+    text = msgspec.json.encode(report.upgrade).decode()
+    length = UPGRADE_PIECE_LENGTH
     pieces = (UPGRADE_PREFIX + text[at : at + length] for at in range(0, len(text), length))
     return structs.replace(downgraded, schemas=(*downgraded.schemas, *pieces))
 

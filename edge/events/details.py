@@ -13,7 +13,8 @@ from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
 
 EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/reference/protocol.md."""
-KIND_MAX, SUBJECT_MAX = 64, 256
+KIND_MAX = 64
+SUBJECT_MAX = 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
 """The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""
 RATE_LIMIT_GROUPS = {
@@ -103,7 +104,8 @@ def parse_event_subject(subject: str) -> EventFields:
 
 def encode(event: DeviceEvent) -> bytes:
     """Encode an event for the hub, truncating it to the size limit."""
-    subject, cause = event.subject[:SUBJECT_MAX], event.cause[:SUBJECT_MAX]
+    subject = event.subject[:SUBJECT_MAX]
+    cause = event.cause[:SUBJECT_MAX]
     fitting = structs.replace(event, kind=event.kind[:KIND_MAX], subject=subject, cause=cause)
     data = msgspec.json.encode(fitting)
     while len(data) > EVENT_BYTES_MAX and fitting.text:

@@ -18,7 +18,9 @@ from edge.image.layout.card import ConfigPartitionFiles
 
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""
-PACKAGES_SUFFIX, SBOM_SUFFIX, CHECKSUM_SUFFIX = ".packages", ".spdx.json", ".sha256"
+PACKAGES_SUFFIX = ".packages"
+SBOM_SUFFIX = ".spdx.json"
+CHECKSUM_SUFFIX = ".sha256"
 CPU_EMULATION_HINT = (
     "install the Debian packages qemu-user-static and arch-test; "
     "if systemd is not running, also run as root: "

@@ -110,11 +110,14 @@ def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
         os.pwrite(disk, bytes(BACKUP_GPT_BYTES), end - BACKUP_GPT_BYTES)
     os.fsync(disk)
     head = image.read(FIRST_PARTITION_OFFSET)
-    digest, offset, count = hashlib.sha256(head), len(head), 0
+    digest = hashlib.sha256(head)
+    offset = len(head)
+    count = 0
     while chunk := image.read(CHUNK_BYTES):
         digest.update(chunk)
         _write_at(disk, chunk, offset)
-        offset, count = offset + len(chunk), count + 1
+        offset = offset + len(chunk)
+        count = count + 1
         if count % CHUNKS_PER_SYNC == 0:
             os.fdatasync(disk)
         report("writing", offset / size)
@@ -134,7 +137,8 @@ def _read_digest(disk: int, size: int, report: ProgressCallback) -> str:
     """Return the SHA-256 of the disk's contents, bypassing the page cache."""
     _try_ioctl(disk, BLKFLSBUF)
     os.posix_fadvise(disk, 0, 0, os.POSIX_FADV_DONTNEED)
-    digest, pos = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    pos = 0
     while pos < size and (chunk := os.pread(disk, min(CHUNK_BYTES, size - pos), pos)):
         digest.update(chunk)
         pos += len(chunk)

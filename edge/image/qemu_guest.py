@@ -139,7 +139,8 @@ class QemuGuest:
 
     def _prepare(self) -> None:
         """Create the disk and UEFI variables, unless they exist for this image."""
-        image, stamp_file = self._image.resolve(), self.folder / "image"
+        image = self._image.resolve()
+        stamp_file = self.folder / "image"
         stat = image.stat()
         stamp = f"{image} {stat.st_size} {stat.st_mtime_ns}\n"
         if not stamp_file.exists() or stamp_file.read_text() != stamp:

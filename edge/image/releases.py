@@ -140,7 +140,8 @@ def _describe_blob(name: str, path: Path) -> ReleaseBlob:
 
 
 def _inputs_digest(system: System, stage: Path) -> str:
-    spec, options = system.recipe, system.options
+    spec = system.recipe
+    options = system.options
     command = debian.mmdebstrap_command(spec, options, Path("/"))
     digest = hashlib.sha256(repr((spec, command, payload.image_epoch())).encode())
     digest.update(repr(debian.resolve_packages(spec, options)).encode())

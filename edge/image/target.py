@@ -78,7 +78,8 @@ def _unfit_reason(target: BlockDevice, needed: int) -> str:
         problem = f"the disk's sectors have {target.sector_size} bytes instead of {SECTOR_BYTES}"
         return f"{problem}; reformat the disk (nvme format), or use another disk"
     if target.size < needed:
-        has, needs = target.size / GIGABYTE, needed / GIGABYTE
+        has = target.size / GIGABYTE
+        needs = needed / GIGABYTE
         return f"the disk is too small: it has {has:.1f} GB, but {needs:.1f} GB are needed"
     return ""
 

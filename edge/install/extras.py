@@ -24,7 +24,8 @@ class MissingPipExtraHandler:
     """Context manager that exits with a pip install hint if a dependency is missing."""
 
     def __init__(self, program: str, extra: str) -> None:
-        self._program, self._extra = program, extra
+        self._program = program
+        self._extra = extra
 
     def __enter__(self) -> None:
         pass
@@ -58,7 +59,8 @@ def _install_advice(name: str, extra: str) -> str:
 
     The command uses this environment's own pip, because another pip would install elsewhere.
     """
-    problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
+    problem = f"cannot find the Python package {name}"
+    spec = f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
     advice = "create a virtual environment as in docs/start/install.md, then run"

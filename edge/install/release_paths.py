@@ -10,10 +10,12 @@ UNIT_MARKER = "# Written by the updater of {package}. Use a drop-in file for cha
 """The first line of the units of a release, by which they are found again."""
 TRIAL_UNIT_DIR, COMMITTED_UNIT_DIR = "/run/systemd/system", "/usr/local/lib/systemd/system"
 """Both override the units of a Debian package, and the first overrides the second."""
-NODE_RELEASES, NODE_TRIAL = "/opt/tutti-node", "/run/tutti-upgrade/trial"
+NODE_RELEASES = "/opt/tutti-node"
+NODE_TRIAL = "/run/tutti-upgrade/trial"
 ACTIVE_NODE_LINKS = (f"{NODE_TRIAL}/release", f"{NODE_RELEASES}/current")
 """The first of these links that exists names the running release."""
-HUB_RELEASES, HUB_TRIAL = "/opt/tutti-hub", "/run/tutti-hub-upgrade/trial"
+HUB_RELEASES = "/opt/tutti-hub"
+HUB_TRIAL = "/run/tutti-hub-upgrade/trial"
 ACTIVE_HUB_LINKS = (f"{HUB_TRIAL}/release", f"{HUB_RELEASES}/current")
 
 STOP_UPDATER_SCRIPT = """\

@@ -84,7 +84,8 @@ class ReleaseStore(Struct, frozen=True, kw_only=True):
 
     def commit(self) -> None:
         """Make the release on trial permanent, by one rename."""
-        running, current = self.running, self.current
+        running = self.running
+        current = self.current
         if running and current and running != current:
             if running.parent == self.folder.resolve():
                 write_link(running / "previous", current)

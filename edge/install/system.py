@@ -78,7 +78,8 @@ def require_world_readable(venv: str, program: str) -> None:
 
 def command_symlinks(program: str, venv: str) -> dict[str, str]:
     """Return the symlink that puts ``program`` on the PATH, if one is needed."""
-    path, target = Path(LOCAL_BIN) / program, Path(venv) / "bin" / program
+    path = Path(LOCAL_BIN) / program
+    target = Path(venv) / "bin" / program
     for folder in SEARCH_PATH.split(":"):
         candidate = Path(folder) / program
         if candidate != path and candidate.exists() and candidate.samefile(target):
@@ -239,7 +240,8 @@ def temporary_podman_service(socket: Path) -> Iterator[str]:
 
     podman.socket may not be running yet, or systemd may not be running at all.
     """
-    url, log = f"unix://{socket}", socket.with_suffix(".stderr")
+    url = f"unix://{socket}"
+    log = socket.with_suffix(".stderr")
     # The idle timeout ends the service if this process is killed.
     argv = ("podman", "system", "service", f"--time={SERVICE_TIMEOUT}", url)
     try:

@@ -48,7 +48,8 @@ def is_intact(folder: Path) -> bool:
 
 def _extract(data: bytes, venv: str, folder: Path) -> dict[str, str]:
     """Write files and symlinks, never outside ``folder``; return the files' checksums."""
-    checksums, folder = {}, folder.resolve()
+    checksums = {}
+    folder = folder.resolve()
     with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
         for member in archive:
             name = PurePosixPath("/", member.name)

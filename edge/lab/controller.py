@@ -106,7 +106,8 @@ class LabController:
 
     def machine_statuses(self) -> tuple[MachineStatus, ...]:
         """Return the current state of every machine."""
-        ports, losses = switch.port_states(self.lab), filters.packet_loss_by_machine(self.lab)
+        ports = switch.port_states(self.lab)
+        losses = filters.packet_loss_by_machine(self.lab)
         return tuple(
             MachineStatus(
                 machine=machine,

@@ -30,7 +30,8 @@ ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
 ACCEPT_ANY_IMAGE_POLICY = {"default": [{"type": "insecureAcceptAnything"}]}
 API_IDLE_TIMEOUT = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
-CONTAINERS_CONF, STORAGE_CONF = "containers.conf", "storage.conf"
+CONTAINERS_CONF = "containers.conf"
+STORAGE_CONF = "storage.conf"
 REGISTRIES_CONF = "registries.conf"
 PODMAN_ENV_VAR = "EDGE_LAB_PODMAN"
 """For tests and benchmarks: the path of the Podman that a new lab uses instead of the system's."""
@@ -82,7 +83,8 @@ def podman_command(machine: LabMachine) -> tuple[str, ...]:
 
 def podman_global_args(machine: LabMachine) -> tuple[str, ...]:
     """Return Podman's arguments for a lab machine, without environment or nsenter."""
-    root, runroot = machine.podman_storage_dir, machine.podman_runroot
+    root = machine.podman_storage_dir
+    runroot = machine.podman_runroot
     return "podman", f"--root={root}", f"--runroot={runroot}", f"--tmpdir={machine.podman_tmpdir}"
 
 

@@ -86,12 +86,14 @@ def parse_port_range(value: object) -> tuple[Port, ...]:
     if len(targets) != len(host_ports):
         raise invalid_value_error(value, f"cannot map {len(host_ports)} ports to {len(targets)}")
     pairs = zip(host_ports, targets, strict=True)
-    prefix, suffix = match["address"] or "", match["protocol"] or ""
+    prefix = match["address"] or ""
+    suffix = match["protocol"] or ""
     return tuple(parse_port(f"{prefix}{host}:{number}{suffix}") for host, number in pairs)
 
 
 def _range(first: str, last: str, value: object) -> range:
-    low, high = _port_number(int(first), value), _port_number(int(last), value)
+    low = _port_number(int(first), value)
+    high = _port_number(int(last), value)
     if low > high:
         raise invalid_value_error(value, "a range must start with its lowest port")
     if high - low >= PORTS_MAX:

@@ -213,9 +213,11 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
     for draft in manifest.workloads:
         if image not in {draft.image, draft.disk}:
             continue
-        key, line = "build" if draft.build else "image", draft.line
+        key = "build" if draft.build else "image"
+        line = draft.line
         if image == draft.disk:
-            key, line = "disk", draft.disk_line
+            key = "disk"
+            line = draft.disk_line
         elif draft.disk:
             key = "qemu"
             problem += f"; build it with `edgectl image qemu {image.partition('@')[0]}`"
@@ -231,5 +233,6 @@ def port_error(manifest: Manifest, workload: str, problem: str) -> ManifestError
     It is used for port conflicts with the running revision.
     """
     lines = (each.ports_line for each in manifest.workloads if each.name == workload)
-    path, line = f"{manifest.section}.{workload}.ports", next(lines, 0)
+    path = f"{manifest.section}.{workload}.ports"
+    line = next(lines, 0)
     return ManifestError(problem, path=path, file=manifest.file, line=line)

@@ -59,7 +59,8 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
 
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this position."""
-        path, file = format_path(self.path), self.source.file
+        path = format_path(self.path)
+        file = self.source.file
         return ManifestError(problem, path=path, file=file, line=self.line)
 
 

@@ -33,7 +33,8 @@ def archive_large_folders(manifest: Manifest, field: Field, room: int) -> Manife
     sizes = {folder: folders.encoded_size(folder) * count for folder, count in copies.items()}
     emptied = dict.fromkeys(copies, Folder())
     used = len(msgspec.json.encode([_with_folders(each, field, emptied) for each in templates]))
-    archived, layers = {}, dict(manifest.folder_layers)
+    archived = {}
+    layers = dict(manifest.folder_layers)
     for folder in sorted(sizes, key=sizes.__getitem__):
         is_large = folders.needs_archive(folder) or used + sizes[folder] > room
         if not is_large or sizes[folder] <= folders.ARCHIVE_ENCODED_BYTES * copies[folder]:
@@ -57,8 +58,10 @@ def archive_folder(folder: Folder) -> tuple[Folder, ImageIndex, bytes]:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT, encoding="utf-8") as out:
         for entry in public:
-            header, content = tarfile.TarInfo(entry.path), entry.content
-            header.mode, header.size = entry.mode, len(content)
+            header = tarfile.TarInfo(entry.path)
+            content = entry.content
+            header.mode = entry.mode
+            header.size = len(content)
             header.type = tarfile.DIRTYPE if entry.is_folder else tarfile.REGTYPE
             out.addfile(header, io.BytesIO(content))
     tar = buffer.getvalue()

@@ -93,7 +93,8 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
         raise place.error(f"{problem}: write together = true at the top")
     pinned = []
     for draft in written.workloads:
-        at, template = place.at("workload", draft.name), draft.template
+        at = place.at("workload", draft.name)
+        template = draft.template
         if template.every:
             replicas = slot_kinds.describe_replicas(template)
             raise at.at("every").error(f"cannot pin the workload to {node}: it is {replicas}")
@@ -185,9 +186,11 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
 def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:
     """Return the manifest key and the reason why two workloads cannot share a device, or None."""
     for key in ("every", "failover", "rejoin"):
-        first_value, other_value = getattr(first, key), getattr(other, key)
+        first_value = getattr(first, key)
+        other_value = getattr(other, key)
         if first_value != other_value:
-            has, wants = (scalars.quote_value(first_value), scalars.quote_value(other_value))
+            has = scalars.quote_value(first_value)
+            wants = scalars.quote_value(other_value)
             return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
         return "sites", f"cannot run at other sites than {first.name}"

@@ -50,8 +50,10 @@ def reference(value: object) -> Reference:
         )
     if match is None:
         raise invalid_value_error(text, _ADVICE)
-    tag, digest = match["tag"] or "", match["digest"] or ""
-    registry, repository = match["registry"], match["repository"]
+    tag = match["tag"] or ""
+    digest = match["digest"] or ""
+    registry = match["registry"]
+    repository = match["repository"]
     tag = tag if tag or digest else DEFAULT_TAG
     return Reference(registry=registry, repository=repository, tag=tag, digest=digest)
 

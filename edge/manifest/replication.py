@@ -28,7 +28,8 @@ REPLICATE_KEYS = {
 
 def read_replicate(table: TomlTable) -> Replicate | None:
     """Return a workload's replication settings, None if it has none."""
-    value, default = table.content.get("replicate", False), Replicate()
+    value = table.content.get("replicate", False)
+    default = Replicate()
     if isinstance(value, bool):
         return default if value else None
     if not isinstance(value, dict):

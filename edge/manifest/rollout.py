@@ -175,7 +175,8 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
             raise place.error("cannot shrink a wave: each must be larger than the one before it")
         if step.count and share:
             raise place.error("cannot use a count after a percentage wave: write counts first")
-        count, share = step.count or count, step.share or share
+        count = step.count or count
+        share = step.share or share
 
 
 def _window(table: TomlTable) -> Window | None:

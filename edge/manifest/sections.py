@@ -44,7 +44,8 @@ LOAD_BALANCING_CHOICES: tuple[LoadBalancing, ...] = ("auto", "local", "spread")
 PROBE_INTERVAL_RANGE = (0.1, DAY)
 PROBE_TIMEOUT_RANGE = (0.1, HOUR)
 START_PERIOD_RANGE = (0.0, DAY)  # longer would in effect disable the check
-BUSY_TIMEOUT_RANGE, BUSY_LIMIT_RANGE = (0.1, 60.0), (1.0, 7 * DAY)
+BUSY_TIMEOUT_RANGE = (0.1, 60.0)
+BUSY_LIMIT_RANGE = (1.0, 7 * DAY)
 PROBE_KINDS = ("http", "tcp", "command")
 HEALTH_KEY_HINTS = {
     "interval": "write `every`",
@@ -143,7 +144,8 @@ def read_health_check(table: TomlTable) -> Health | None:
     """Return a workload's health check, None if it has none."""
     if "health" not in table:
         return None
-    inner, inherited = _health_table(table), read_image_health_keys(table)
+    inner = _health_table(table)
+    inherited = read_image_health_keys(table)
     default = DOCKER_HEALTH_DEFAULTS if inherited else Health()
     _check_probe_kind(table, "health", inner, inherited)
     default_start = virtual_machines.HEALTH_CHECK_START_PERIOD if "disk" in table else 0.0
@@ -165,7 +167,8 @@ def read_busy_probe(table: TomlTable) -> Busy | None:
     """Return the probe with which a workload delays a reboot, None if it has none."""
     if "busy" not in table:
         return None
-    inner, default = table.subtable("busy", toml_keys_of_struct(Busy)), Busy()
+    inner = table.subtable("busy", toml_keys_of_struct(Busy))
+    default = Busy()
     _check_probe_kind(table, "busy", inner)
     if "disk" in table and "http" not in inner:
         raise inner.place.error('cannot probe a VM this way: write busy = { http = "http://:80/" }')
@@ -389,7 +392,8 @@ def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
 
 def read_extra_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
-    parse_name, parse_address = converters.parse_dns_alias, converters.parse_ip_address
+    parse_name = converters.parse_dns_alias
+    parse_address = converters.parse_ip_address
     return table.read_map("hosts", parse_name, parse_address, MAX_HOSTS_ENTRIES)
 
 

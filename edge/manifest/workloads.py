@@ -248,7 +248,8 @@ def _scale(table: TomlTable) -> Scale | None:
     """Return the autoscaling settings, None for a fixed number of replicas."""
     if not isinstance(table.content.get("replicas"), dict):
         return None
-    inner, minimum = table.subtable("replicas", AUTOSCALE_KEYS), _replicas(table)
+    inner = table.subtable("replicas", AUTOSCALE_KEYS)
+    minimum = _replicas(table)
     if "max" not in inner:
         raise inner.place.error("cannot autoscale without a maximum: write max = 4")
     maximum = inner.read("max", scalars.int_parser(1, REPLICAS_MAX), minimum)

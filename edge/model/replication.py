@@ -11,9 +11,11 @@ REPLICATION_FEATURE = "replication"
 """Reported by a device that can replicate and move volumes."""
 VERSIONS_FEATURE = "volume-versions"
 """Reported by a device that identifies data by volume name, and keeps restore points."""
-MIN_SYNC_INTERVAL, MAX_SYNC_INTERVAL = 10.0, 86_400.0
+MIN_SYNC_INTERVAL = 10.0
+MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2
-MAX_UNIT_VOLUMES, MAX_UNIT_REPLICAS = 128, 128
+MAX_UNIT_VOLUMES = 128
+MAX_UNIT_REPLICAS = 128
 
 MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
 """The step of a planned move. The target reports ``starting``, and the source all others."""

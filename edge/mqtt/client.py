@@ -263,7 +263,8 @@ class MqttClient:
     def _receive(self, connection: MqttConnection, received: ReceivedPacket) -> bool:
         """Queue a message; return False if the broker exceeds its receive quota."""
         self._mark_connected(connection)
-        settings, size = self._settings, len(received.message.payload)
+        settings = self._settings
+        size = len(received.message.payload)
         full = self._queued_bytes + size > settings.packet_max * settings.queue_max
         if full or self._queued >= (QUEUED_MESSAGES_MAX if received.qos else settings.queue_max):
             self.counters["overflow"] += 1

@@ -37,7 +37,9 @@ DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
 UNSENT_PACKETS_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
-FAILURE_REASON_CODE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
+FAILURE_REASON_CODE = 0x80
+SESSION_TAKEN_OVER = 0x8E
+DISCONNECT_WITH_WILL = 0x04
 UNSUPPORTED_VERSION_CODE = 0x84
 SEND_RETAINED, SKIP_RETAINED = 0, 2  # retain handling, MQTT 5.0 section 3.8.3.1
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
@@ -164,7 +166,9 @@ class MqttConnection:
         properties.ReceiveMaximum = settings.queue_max
         properties.MaximumPacketSize = settings.packet_max
         debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
-        host, port, keepalive = settings.host, settings.port, settings.keepalive
+        host = settings.host
+        port = settings.port
+        keepalive = settings.keepalive
         self._client.connect(
             host, port, keepalive, clean_start=settings.clean_start, properties=properties
         )
@@ -352,7 +356,8 @@ class MqttConnection:
 
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
-        payload, retain = bytes(message.payload), bool(message.retain)
+        payload = bytes(message.payload)
+        retain = bool(message.retain)
         debug("mqtt", "received %s, %s bytes", message.topic, len(payload))
         content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
         received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)

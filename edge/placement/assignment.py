@@ -218,7 +218,8 @@ def _sharers(request: Request, workload: Workload) -> tuple[Workload, ...]:
 
 
 def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
-    deployment, workload = ask.deployment, ask.workload
+    deployment = ask.deployment
+    workload = ask.workload
     match slot_kinds.replica_id_separator(workload):
         case "@":
             names = [name for name, node in nodes.items() if not _ineligibility(ask, node)]
@@ -394,7 +395,8 @@ def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
 
 def _fill(fleet: _Fleet, group: _Group) -> None:
     """Schedule the replicas of a workload that have no device yet."""
-    ask, new = group.ask, [slot for slot in group.slots if slot not in fleet.places]
+    ask = group.ask
+    new = [slot for slot in group.slots if slot not in fleet.places]
     if not new:
         return
     shared = fleet.hosts(ask.deployment, group.sharers)
@@ -419,7 +421,8 @@ def _fill_among(
     shared: Collection[NodeName],
 ) -> None:
     """Schedule replicas on the devices that hold their data, and spread out the rest."""
-    ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
+    ask = group.ask
+    new = [slot for slot in slots if slot not in fleet.places]
     occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
     located = fleet.data.locate_replica_data(ask, new, nodes, occupied=occupied, shared=shared)
     for slot, location in located.items():
@@ -436,7 +439,8 @@ def _fill_among(
 def _place_at_data(
     fleet: _Fleet, ask: Ask, slot: Slot, location: locality.ReplicaDataLocation
 ) -> None:
-    name, node = location.node, fleet.nodes[location.node]
+    name = location.node
+    node = fleet.nodes[location.node]
     if not node.reporting and ask.workload.failover != "none":
         # The standby still applies `failover_after` and `max_lag` before it starts.
         for standby in (each for each in location.standbys if not fleet.reason(ask, each)):
@@ -488,7 +492,8 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
     is_shared = slot_kinds.replica_id_separator(group.ask.workload) == "."
     shared = _reasons(fleet, group.ask, fleet.nodes) if is_shared else {}
     for slot in missing:
-        names, ask = group.slots[slot], group.ask
+        names = group.slots[slot]
+        ask = group.ask
         if slot_kinds.is_per_device(ask.workload):
             ask = _with_previous(fleet, ask, slot, *names)
         reasons = shared if is_shared else _reasons(fleet, ask, names)

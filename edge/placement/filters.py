@@ -160,7 +160,8 @@ def _can_verify(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    image, disk = ask.workload.image, ask.workload.disk
+    image = ask.workload.image
+    disk = ask.workload.disk
     if disk is None:
         return _supports_platform("image", image, node)
     return _supports_platform("disk", disk, node) or _supports_platform("QEMU's image", image, node)
@@ -246,7 +247,8 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _has_memory(ask: Ask, node: NodeView, load: Load) -> str | None:
-    needs, free = ask.workload.reserved, free_memory(node, load)
+    needs = ask.workload.reserved
+    free = free_memory(node, load)
     if not needs or not node.is_known or needs <= free:
         return None
     return f"needs {_format_size(needs)}, has {_format_size(max(free, 0))} free"

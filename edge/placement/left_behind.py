@@ -94,7 +94,8 @@ def find_left_behind_volumes(
         present.add((deployment_of(slot), workload_of(slot), holder))
     left = []
     for node, volume in stored:
-        deployment, slot = deployments.get(volume.deployment), Slot(volume.slot)
+        deployment = deployments.get(volume.deployment)
+        slot = Slot(volume.slot)
         if deployment is None:
             continue
         if not volume.from_image:

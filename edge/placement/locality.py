@@ -90,7 +90,8 @@ class VolumeIndex:
         workloads: Mapping[str, Collection[str]],
     ) -> None:
         """Index the volumes; ``workloads`` has each deployment's workload names."""
-        self._nodes, self._current = nodes, current
+        self._nodes = nodes
+        self._current = current
         self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}

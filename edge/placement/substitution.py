@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from edge.model import Workload
 
-SITE_LABEL, NODE_LABEL = "site", "node"
+SITE_LABEL = "site"
+NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
 

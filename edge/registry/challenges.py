@@ -16,7 +16,8 @@ _WORD = (
     rf'(?:\s*=\s*(?:"(?P<quoted>(?:[^"\\]|\\.)*)"|(?P<bare>{_TOKEN})))?'
 )
 _ESCAPED = r"\\(.)"
-BEARER, BASIC = "bearer", "basic"
+BEARER = "bearer"
+BASIC = "basic"
 
 
 class AuthChallenge(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +33,8 @@ def parse_auth_challenges(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
     for header in headers:
         start = len(challenges)
         for match in re.finditer(_WORD, header[:CHALLENGE_LENGTH_MAX]):
-            quoted, bare = match["quoted"], match["bare"]
+            quoted = match["quoted"]
+            bare = match["bare"]
             if quoted is None and bare is None:
                 challenges.append((match["name"].lower(), {}))
             elif len(challenges) > start:

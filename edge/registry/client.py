@@ -48,8 +48,12 @@ from edge.registry.connection import (
 )
 from edge.web import proxies
 
-HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_UNAUTHORISED, HTTP_BAD_RANGE = 200, 206, 401, 416
-HTTP_CREATED, HTTP_ACCEPTED = 201, 202
+HTTP_OK = 200
+HTTP_PARTIAL_CONTENT = 206
+HTTP_UNAUTHORISED = 401
+HTTP_BAD_RANGE = 416
+HTTP_CREATED = 201
+HTTP_ACCEPTED = 202
 READ_STATUSES = (HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_BAD_RANGE)
 WRITE_STATUSES = (HTTP_CREATED, HTTP_ACCEPTED)
 WRITE_METHODS = ("POST", "PUT")
@@ -210,7 +214,9 @@ class RegistryClient:
         body: RequestBody = None,
     ) -> Iterator[RegistryResponse]:
         """Send a request, logging in and following redirects as needed."""
-        at, target, sent_headers = self._at, path, dict(headers)
+        at = self._at
+        target = path
+        sent_headers = dict(headers)
         is_new_login = False
         expected = WRITE_STATUSES if method in WRITE_METHODS else READ_STATUSES
         for _ in range(ATTEMPTS_MAX):
@@ -239,7 +245,8 @@ class RegistryClient:
         self, at: Origin, method: str, path: str, headers: Mapping[str, str], body: RequestBody
     ) -> Iterator[RegistryResponse]:
         """Send one request; the connection is reused if the response is fully read."""
-        connection, response = self._idle.pop(at, None), None
+        connection = self._idle.pop(at, None)
+        response = None
         if connection is not None:
             try:
                 response = connection.request(method, path, headers, body)
@@ -298,11 +305,14 @@ class RegistryClient:
         if repository:
             query.setdefault("scope", f"repository:{repository}:pull")
         at, path = resolve_url(self._at, "/", parameters["realm"])
-        method, headers, body = "GET", dict[str, str](), None
+        method = "GET"
+        headers = dict[str, str]()
+        body = None
         if self._access.identity_token:
             form = {"grant_type": "refresh_token", "client_id": "tutti", **query}
             form["refresh_token"] = self._access.identity_token
-            method, body = "POST", urlencode(form).encode()
+            method = "POST"
+            body = urlencode(form).encode()
             headers["Content-Type"] = "application/x-www-form-urlencoded"
         else:
             path += f"{'&' if '?' in path else '?'}{urlencode(query)}"

@@ -57,7 +57,8 @@ def resolve_url(at: Origin, path: str, location: str) -> tuple[Origin, str]:
         parts = urlsplit(urljoin(f"{at}{path}", location))
         port = parts.port or client.DEFAULT_PORTS.get(parts.scheme, 0)
     except ValueError:
-        parts, port = urlsplit(""), 0
+        parts = urlsplit("")
+        port = 0
     if not parts.hostname or not port:
         raise WireError(f"cannot follow {at} to {location[:URL_DISPLAY_LENGTH_MAX]!r}")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
@@ -69,7 +70,8 @@ class RegistryResponse:
 
     def __init__(self, inner: http.client.HTTPResponse, at: Origin) -> None:
         """Wrap a response whose headers have been read."""
-        self._inner, self._at = inner, at
+        self._inner = inner
+        self._at = at
         self.status = inner.status
 
     def header(self, name: str) -> str:
@@ -109,7 +111,8 @@ class HttpConnection:
         self._headers: Mapping[str, str] = {}
         self._prefix = ""
         if proxy and context is None:  # a plain proxy is sent the absolute URL
-            self._headers, self._prefix = proxy.headers, str(at)
+            self._headers = proxy.headers
+            self._prefix = str(at)
         self._inner = client.new_connection(at.host, at.port, context, proxy, CONNECT_TIMEOUT)
         self._inner.response_class = client.DeadlineHttpResponse
         via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""

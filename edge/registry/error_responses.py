@@ -8,8 +8,11 @@ from edge import text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
 from edge.units import format_duration
 
-HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND = 401, 403, 404
-TOO_MANY_REQUESTS, HTTP_SERVER_ERROR = 429, 500
+HTTP_UNAUTHORISED = 401
+HTTP_FORBIDDEN = 403
+HTTP_NOT_FOUND = 404
+TOO_MANY_REQUESTS = 429
+HTTP_SERVER_ERROR = 500
 DEFAULT_RETRY_AFTER = 60.0  # seconds
 RETRY_AFTER_TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
 TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages
@@ -41,7 +44,8 @@ class _ErrorBody(msgspec.Struct, frozen=True):
 
 def to_exception(response: RegistryErrorResponse, now: float) -> EdgeError:
     """Return the exception for an error response; ``now`` is in epoch seconds."""
-    status, name = response.status, response.registry
+    status = response.status
+    name = response.registry
     message = _error_message(response.body)
     detail = f": {message}" if message else ""
     if status in {HTTP_UNAUTHORISED, HTTP_FORBIDDEN}:

@@ -23,7 +23,10 @@ CHUNK_OVERHEAD = 32
 """Extra bytes of flow control credit charged per chunk, since even empty chunks use memory."""
 SEQUENCE_NUMBER_BYTES = 8
 NONCE_PADDING = bytes(24 - 1 - SEQUENCE_NUMBER_BYTES)  # to libsodium's 24 bytes
-DATA_RECORD, CREDIT_RECORD, FINISH_RECORD, END_RECORD = b"d", b"c", b"f", b"e"
+DATA_RECORD = b"d"
+CREDIT_RECORD = b"c"
+FINISH_RECORD = b"f"
+END_RECORD = b"e"
 
 
 class RemoteCallResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,7 +99,8 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
 
     def encode_flow_credit(self) -> bytes:
         """Return an encrypted flow control message; with zero credit it is a keepalive."""
-        amount, self._consumed = self._consumed, 0
+        amount = self._consumed
+        self._consumed = 0
         self._granted += amount
         return self.seal(CREDIT_RECORD + amount.to_bytes(4, "big"))
 
@@ -119,7 +123,8 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
 
         Raises `WireError` if it is not authentic or follows a gap.
         """
-        number, box = record[:SEQUENCE_NUMBER_BYTES], record[SEQUENCE_NUMBER_BYTES:]
+        number = record[:SEQUENCE_NUMBER_BYTES]
+        box = record[SEQUENCE_NUMBER_BYTES:]
         count = int.from_bytes(number, "big")
         if count < self._received:
             return None
@@ -140,7 +145,8 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
         content = self.decrypt_record(record)
         if content is None:
             return None
-        kind, rest = content[:1], content[1:]
+        kind = content[:1]
+        rest = content[1:]
         if kind == DATA_RECORD:
             self._granted -= flow_credit_cost(rest)
             if self._granted < 0:

@@ -17,7 +17,10 @@ CALL_ID_BYTES = 16
 FRAME_BYTES_MAX = 64 * 1024
 """The size limit of a frame; it must fit a signed command that is base64-encoded twice."""
 LENGTH_PREFIX_BYTES = 4
-CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME = 1, 2, 3, 4
+CLIENT_HELLO_FRAME = 1
+DEVICE_HELLO_FRAME = 2
+ENCRYPTED_FRAME = 3
+UNKNOWN_CALL_FRAME = 4
 FRAME_KINDS = frozenset(
     {CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME}
 )
@@ -39,7 +42,9 @@ def decode(data: bytes) -> RemoteCallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
     if not CALL_ID_BYTES < len(data) <= FRAME_BYTES_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
         raise WireError(f"cannot read a remote call frame of {len(data)} bytes: it is invalid")
-    call, kind, content = data[:CALL_ID_BYTES], data[CALL_ID_BYTES], data[CALL_ID_BYTES + 1 :]
+    call = data[:CALL_ID_BYTES]
+    kind = data[CALL_ID_BYTES]
+    content = data[CALL_ID_BYTES + 1 :]
     return RemoteCallFrame(call=call, kind=kind, content=content)
 
 
@@ -50,7 +55,8 @@ def pack_frames(frames: Iterable[bytes]) -> bytes:
 
 def unpack_frames(body: bytes) -> tuple[bytes, ...]:
     """Split a body into frames; raise `WireError` if it is truncated."""
-    frames, offset = [], 0
+    frames = []
+    offset = 0
     while offset < len(body):
         begin = offset + LENGTH_PREFIX_BYTES
         offset = begin + int.from_bytes(body[offset:begin], "big")

@@ -77,11 +77,13 @@ def _wave_problem(waves: tuple[Wave, ...]) -> str:
 
 
 def _empty_wave(waves: tuple[Wave, ...]) -> str:
-    share, named = 0, set[str]()
+    share = 0
+    named = set[str]()
     for number, wave in enumerate(waves, start=1):
         if wave.share == share and named.issuperset(wave.nodes):
             return f"wave {number} adds no device"
-        share, named = wave.share, named.union(wave.nodes)
+        share = wave.share
+        named = named.union(wave.nodes)
     return ""
 
 

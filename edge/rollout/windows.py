@@ -106,7 +106,8 @@ def malformed(window: Window) -> str:
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
         return f"a maintenance window must last from 60 s to 31 days, not {window.lasts:g} s"
     if window.spread >= window.lasts:  # some devices would never start
-        spread, lasts = f"{window.spread:g} s", f"{window.lasts:g} s"
+        spread = f"{window.spread:g} s"
+        lasts = f"{window.lasts:g} s"
         return f"spread ({spread}) must be shorter than what the window lasts ({lasts})"
     return ""
 
@@ -114,7 +115,8 @@ def malformed(window: Window) -> str:
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     """Return the times at which a maintenance window opens on one day, ascending."""
-    schedule, known = crontab.read(opens), load_zone(zone)
+    schedule = crontab.read(opens)
+    known = load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
     times = (divmod(minutes, 60) for minutes in schedule.times)

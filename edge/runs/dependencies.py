@@ -53,7 +53,8 @@ def is_condition_met(
 
 def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependency, ...]:
     """Return the workload's dependencies on the success or failure of any of these jobs."""
-    known, needs = frozenset(jobs), map(parse_dependency, workload.needs)
+    known = frozenset(jobs)
+    needs = map(parse_dependency, workload.needs)
     return tuple(e for e in needs if e.workload in known and e.outcome in STEP_CONDITIONS)
 
 
@@ -87,7 +88,8 @@ def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
 
 def all_dependencies(workloads: Mapping[str, Workload], name: str) -> set[str]:
     """Return the other workloads that the named workload depends on, even indirectly."""
-    seen, pending = {name}, [name]
+    seen = {name}
+    pending = [name]
     while pending:
         known = workloads.get(pending.pop())
         more = {parse_dependency(e).workload for e in known.needs} - seen if known else set()
@@ -215,9 +217,11 @@ def inherit_job_placement(
     ``unplaced`` names the workloads that have no scheduling settings of their own.
     """
     job_names = [name for name, step in workloads.items() if step.run is not None]
-    result, pending = dict(workloads), set(unplaced)
+    result = dict(workloads)
+    pending = set(unplaced)
     for start in workloads:
-        name, chain = start, [start]
+        name = start
+        chain = [start]
         while name in pending and (steps := job_dependencies(result[name], job_names)):
             name = steps[0].workload
             if name in chain:

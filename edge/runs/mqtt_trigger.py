@@ -7,8 +7,10 @@ import re
 from typing import NamedTuple
 from urllib.parse import unquote, urlsplit
 
-DEFAULT_PORT, DEFAULT_TLS_PORT = 1883, 8883
-SCHEME, TLS_PREFIX = "mqtt", "mqtts://"
+DEFAULT_PORT = 1883
+DEFAULT_TLS_PORT = 8883
+SCHEME = "mqtt"
+TLS_PREFIX = "mqtts://"
 TOPIC_BYTES_MAX = 1024
 _CREDENTIALS = re.compile(r"[^/]*//[^/]+@")
 TRIGGER_URL_HINT = 'write "mqtt://broker/press/+/done"'
@@ -36,10 +38,8 @@ def parse_trigger_url(text: str) -> MqttTriggerSource:
     has_tls = text.startswith(TLS_PREFIX)  # exactly the text that requires a newer schema
     try:
         parts = urlsplit(text)
-        host, port = (
-            parts.hostname or "",
-            parts.port or (DEFAULT_TLS_PORT if has_tls else DEFAULT_PORT),
-        )
+        host = parts.hostname or ""
+        port = parts.port or (DEFAULT_TLS_PORT if has_tls else DEFAULT_PORT)
     except ValueError as error:
         raise ValueError(f"cannot read {text!r}: {error}; {TRIGGER_URL_HINT}") from None
     if not (host and (has_tls or parts.scheme == SCHEME)):

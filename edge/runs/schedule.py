@@ -131,7 +131,8 @@ def _times_backwards(run: Run, at: float, until: float) -> Iterator[float]:
 @lru_cache(maxsize=256)
 def _times_on(at: str, zone: str, day: date) -> tuple[float, ...]:
     """Return the scheduled times of one day, in ascending order."""
-    schedule, known = crontab.read(at), windows.load_zone(zone)
+    schedule = crontab.read(at)
+    known = windows.load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
     times: set[float] = set()

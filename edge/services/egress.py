@@ -89,7 +89,8 @@ def probe_endpoint(health: Health) -> Endpoint:
 
 def workload_destinations(workload: Workload) -> dict[str, Endpoint]:
     """Return the hosts and ports that a workload's settings refer to, by manifest key."""
-    health, run = workload.health, workload.run
+    health = workload.health
+    run = workload.run
     named: dict[str, Endpoint] = {}
     if health and not health.command:
         named["health.http" if health.http else "health.tcp"] = probe_endpoint(health)

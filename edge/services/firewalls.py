@@ -12,7 +12,8 @@ from edge.services.nft_trace import Packet, Table
 
 CONTAINER_NETWORK = "240.0.0.0/7"
 """The address range of containers and services."""
-INPUT_SUFFIX, SEPARATOR = " (input)", ", "
+INPUT_SUFFIX = " (input)"
+SEPARATOR = ", "
 MAX_REPORT_CHARS = 256  # the limit of `Facts.firewall`
 FIREWALLD = "firewalld"
 CHAIN_BY_FIREWALL = {"ufw": "ufw-user-forward", "Docker": "DOCKER-USER"}
@@ -82,7 +83,8 @@ def blocking_firewall(ruleset: str) -> str:
 
     ``ruleset`` is the output of ``nft --json list ruleset``.
     """
-    forward, inbound = [], []
+    forward = []
+    inbound = []
     for table in nft_trace.parse_tables(ruleset):
         if chain := _chain_that_blocks_forwarding(table):
             forward.append(_firewall_name(table, chain))

@@ -96,7 +96,8 @@ class SimBroker:
                 self._connect(session)
         elif is_link_up:
             session.timeout_at = None
-            waiting, session.pending = session.pending, []
+            waiting = session.pending
+            session.pending = []
             for delivery in waiting:
                 self._transmit(session, delivery)
         elif session.timeout_at is None:
@@ -106,7 +107,8 @@ class SimBroker:
             self._publish_will(session, session.epoch)
 
     def _connect(self, session: MqttSession) -> None:
-        session.is_up, session.timeout_at = True, None
+        session.is_up = True
+        session.timeout_at = None
         session.on_connection(True)  # noqa: FBT003 - a callback
         for topic, payload in sorted(self.retained.items()):
             if _is_subscribed(session, topic):
@@ -114,7 +116,8 @@ class SimBroker:
 
     def _disconnect(self, session: MqttSession) -> None:
         if session.is_up:
-            session.is_up, session.timeout_at = False, None
+            session.is_up = False
+            session.timeout_at = None
             session.pending.clear()
             session.on_connection(False)  # noqa: FBT003 - a callback
 

@@ -76,7 +76,8 @@ class DataMonitor:
 
     def _is_restored_and_alone(self, name: str, volume: SiteVolume) -> bool:
         """Return whether a restored disk has to start as it is, because no copy can answer."""
-        network, rows = self.nodes[name].environment.network, self.oracle.copied_rows(volume)
+        network = self.nodes[name].environment.network
+        rows = self.oracle.copied_rows(volume)
         return (name, volume) in self._restored and not any(
             each.is_working
             and all(network.is_connected(*link) for link in permutations({name, each.name}, 2))

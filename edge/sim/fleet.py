@@ -136,7 +136,8 @@ def device_specs(
 @functools.cache
 def signed_trust_document() -> bytes:
     """Return the fleet's signed list of trusted keys, with one operator and one hub."""
-    url, broker = "https://hub.example:8443", "mqtts://hub.example:8883"
+    url = "https://hub.example:8443"
+    broker = "mqtts://hub.example:8883"
     hub = documents.HubSite(key=signing_key("hub").public, url=url, broker=broker)
     operator = documents.Operator(
         name="operator",
@@ -247,7 +248,8 @@ def signed_deployment(
 @functools.cache
 def signed_secret(name: str, device: str) -> bytes:
     """Return a signed dummy secret called ``name``, encrypted for one device."""
-    recipient, text = _device(device), sealing.to_text(b"invented")
+    recipient = _device(device)
+    text = sealing.to_text(b"invented")
     value = documents.SecretValue(
         fleet=FLEET_NAME, name=name, version=1, recipient=recipient, value=text
     )

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from itertools import permutations
 from random import Random
 
-HUB, BROKER = "hub", "broker"
+HUB = "hub"
+BROKER = "broker"
 DirectedLink = tuple[str, str]
 
 RETRANSMIT_DELAY = 0.25

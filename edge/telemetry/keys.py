@@ -31,7 +31,8 @@ WORKLOAD_ONLY: tuple[MetricScope, ...] = ("workload",)
 CUSTOM_METRIC_PREFIX = "app_"
 """The prefix of all custom metrics that a workload publishes."""
 CUSTOM_METRIC_PATTERN = re.compile(r"[a-z][a-z0-9_]{0,39}")
-MIN_SUFFIX, MAX_SUFFIX = "_min", "_max"
+MIN_SUFFIX = "_min"
+MAX_SUFFIX = "_max"
 AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
     "_total": "last",
     "_mean": "mean",

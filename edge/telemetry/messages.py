@@ -24,7 +24,9 @@ from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
 SYSTEM_TOPIC_SUFFIX = "telemetry/system"
 BUFFERED_TOPIC_SUFFIX = "telemetry/past"
 WORKLOAD_TOPIC_SUFFIX = "telemetry/workload"
-TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
+TIME_KEY = "at"
+DURATION_KEY = "for_s"
+WORKLOAD_KEY = "of"
 PAYLOAD_MAX = 16 * 1024
 """The size limit of a metrics message, in bytes.
 
@@ -80,7 +82,8 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
         fields = msgspec.json.decode(payload, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    workload, is_past = _workload(leaf, fields), leaf == BUFFERED_TOPIC_SUFFIX
+    workload = _workload(leaf, fields)
+    is_past = leaf == BUFFERED_TOPIC_SUFFIX
     if workload is None:
         return None
     numbers = {k: float(v) for k, v in fields.items() if is_number(v, at_most=METRIC_VALUE_MAX)}

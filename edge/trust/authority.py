@@ -205,7 +205,8 @@ def _too_few(
 ) -> Refused:
     if len(valid) < len(signed):
         expired = next(each for each in signed if each not in valid)
-        expiry, today = _format_date(expired.expires_at), _format_date(time)
+        expiry = _format_date(expired.expires_at)
+        today = _format_date(time)
         problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
         advice = "renew the key with the fleet's root key, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")

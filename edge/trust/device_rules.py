@@ -94,7 +94,8 @@ def _check_name_is_free(context: VerificationInput, document: Member) -> Refused
     A name is freed only when its device is revoked and a join token is issued to replace it, so a
     leaked token cannot take over a name.
     """
-    ledger, name = context.ledger, document.name
+    ledger = context.ledger
+    name = document.name
     holder = ledger.names.get(name, document.device)
     voucher = ledger.vouchers.get(document.voucher)
     is_successor = voucher is not None and voucher.replaces == name

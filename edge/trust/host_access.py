@@ -111,7 +111,8 @@ def _short(text: str) -> str:
 
 def _host_requests(workload: Workload) -> Iterator[str]:
     """Yield a description of each field through which a workload accesses the host."""
-    security, name = workload.security, f"workload.{workload.name}"
+    security = workload.security
+    name = f"workload.{workload.name}"
     for volume in workload.volumes:
         if is_host_path(volume.source):
             yield f"{name}.volumes asks for {_short(volume.source)}"

@@ -18,7 +18,8 @@ from edge.documents import KeySet
 from edge.errors import TrustError
 from edge.sealing import SEED_BYTES, Opener, SigningKey
 
-PEM_BEGIN, PEM_END = ("-----BEGIN SEALED HUB KEYS-----\n", "-----END SEALED HUB KEYS-----\n")
+PEM_BEGIN = "-----BEGIN SEALED HUB KEYS-----\n"
+PEM_END = "-----END SEALED HUB KEYS-----\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

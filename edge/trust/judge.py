@@ -57,7 +57,8 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
 
 
 def _refusal(context: VerificationInput) -> Refused | None:
-    document, ledger = context.document, context.ledger
+    document = context.document
+    ledger = context.ledger
     if document.fleet != ledger.fleet:
         problem = f"it is for fleet {document.fleet!r}, but this is fleet {ledger.fleet!r}"
         return Refused(reason="wrong-fleet", problem=problem)

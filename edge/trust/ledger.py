@@ -271,13 +271,15 @@ class Ledger:
         self.revision += 1
         self.heads[document.stream] = head
         # Only the dates of root and operators count: a deploy key must not make their keys expire.
-        issued_at, signers = getattr(document, "issued_at", 0.0), accepted.signers
+        issued_at = getattr(document, "issued_at", 0.0)
+        signers = accepted.signers
         if isinstance(document, Deployment) and grants.is_release(document):
             grant, operators = grants.open_embedded(document.grant, Grant)
             self.releases[document.name] = ReleaseHead(
                 document.version, grant.revision, min(signers)
             )
-            issued_at, signers = grant.issued_at, operators
+            issued_at = grant.issued_at
+            signers = operators
         self.floor = max(self.floor, issued_at)
         self._index(document, accepted.digest)
         self._remember_signers(document, signers.intersection(self.operators))

@@ -217,7 +217,8 @@ def _check_voter_changes(context: VerificationInput, document: Voters) -> Refuse
 
     One member may change per version, including any versions that were missed.
     """
-    named, before = set(document.voters), context.ledger.voters.get(document.site)
+    named = set(document.voters)
+    before = context.ledger.voters.get(document.site)
     if len(named) < len(document.voters):
         return Refused(reason="malformed", problem="the lease quorum lists a device twice")
     if before is None or document.version <= before.version:

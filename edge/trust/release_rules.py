@@ -196,7 +196,8 @@ def _revision(record: str | None) -> int:
 
 def _oldest_valid_grant(ledger: Ledger, release: Deployment) -> int:
     """Return the newest revision that may be an operator's: it ends all earlier grants."""
-    head, last = ledger.head(release.stream), ledger.releases.get(release.name)
+    head = ledger.head(release.stream)
+    last = ledger.releases.get(release.name)
     if head is None:
         return 0
     return last.grant if last and (last.revision,) >= head.counter else head.counter[0]

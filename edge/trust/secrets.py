@@ -38,7 +38,8 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
     "" stands for the whole fleet, and is valid for every scope.
     """
     scopes: set[str] = set()
-    enrolled, approval = ledger.members.get(device), ledger.approvals.get(device)
+    enrolled = ledger.members.get(device)
+    approval = ledger.approvals.get(device)
     if enrolled and approval and approval.member == enrolled.digest:
         current = (e for e in approval.words if authority.are_current_operators(ledger, e.signers))
         scopes.update(each.scope for each in current)
@@ -58,7 +59,8 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
     """
     if refused := doubt(ledger, device):
         return refused
-    node, scopes = ledger.members[device].member.name, approvers(ledger, device)
+    node = ledger.members[device].member.name
+    scopes = approvers(ledger, device)
     if not scopes:
         problem = f"no current operator has approved the keys of device {node}"
         return Refused(reason="wrong-member", problem=problem)

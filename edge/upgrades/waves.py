@@ -24,7 +24,8 @@ def wave_of(upgrade: Upgrade, node: str) -> int:
 
 def proves_release(report: Report, upgrade: Upgrade, release_id: str) -> bool:
     """Return whether a report shows that another device has committed a release."""
-    status, expected = report.upgrade, (upgrade.target, release_id, UpgradeState.COMMITTED)
+    status = report.upgrade
+    expected = (upgrade.target, release_id, UpgradeState.COMMITTED)
     return status is not None and (status.target, status.release, status.state) == expected
 
 
@@ -34,7 +35,8 @@ def justifies_revert(report: Report, upgrade: Upgrade) -> bool:
     A failure in the last wave only stops the rollout, so that one faulty device cannot reboot a
     whole fleet.
     """
-    status, rollout = report.upgrade, upgrade.rollout
+    status = report.upgrade
+    rollout = upgrade.rollout
     if status is None or status.is_revert or report.node in upgrade.skipped:
         return False
     has_failed = (status.target, status.state) == (upgrade.target, UpgradeState.FAILED)

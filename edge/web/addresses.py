@@ -27,7 +27,8 @@ def connect_to_first_reachable(
 ) -> socket.socket:
     """Return the first connection to succeed, or raise the most useful error."""
     results: SimpleQueue[socket.socket | OSError] = SimpleQueue()
-    won, errors = threading.Lock(), list[OSError]()
+    won = threading.Lock()
+    errors = list[OSError]()
 
     def attempt(address: str) -> None:
         try:

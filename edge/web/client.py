@@ -54,13 +54,16 @@ class DeadlineReader(io.RawIOBase):
     ) -> None:
         """Wrap a stream; ``set_timeout`` limits the seconds that one read may take."""
         super().__init__()
-        self._source, self._set_timeout, self._clock = source, set_timeout, clock
+        self._source = source
+        self._set_timeout = set_timeout
+        self._clock = clock
         self._deadline = clock() + timeout
         self._idle_timeout = math.inf
 
     def use_idle_timeout(self, seconds: float) -> None:
         """Drop the deadline, and limit only the duration of each read."""
-        self._deadline, self._idle_timeout = math.inf, seconds
+        self._deadline = math.inf
+        self._idle_timeout = seconds
 
     def readable(self) -> bool:
         """Return True, as `io.BufferedReader` requires."""

@@ -53,7 +53,8 @@ def is_cross_site(headers: Mapping[str, str]) -> bool:
     are refused, whatever cookies they send.
     """
     site = headers.get("sec-fetch-site", "none")
-    mode, destination = headers.get("sec-fetch-mode"), headers.get("sec-fetch-dest")
+    mode = headers.get("sec-fetch-mode")
+    destination = headers.get("sec-fetch-dest")
     is_navigation = mode == "navigate" and destination == "document"
     return site not in {"none", "same-origin"} and not is_navigation
 

@@ -48,7 +48,8 @@ def _parse_proxy(name: str, url: str) -> Proxy:
         parts = urlsplit(url if "://" in url else f"http://{url}")
         port = parts.port or DEFAULT_PORT
     except ValueError:
-        parts, port = urlsplit(""), 0
+        parts = urlsplit("")
+        port = 0
     if parts.scheme != "http" or not parts.hostname:
         raise ConfigError(f"cannot use the proxy in {name.upper()}: write http://host:port")
     headers = {}

@@ -105,7 +105,8 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         low = health_rules.low_disk_threshold(facts.disk_total)
         if facts.disk >= low * DISK_ALERT_HYSTERESIS:
             continue
-        name, free = device.name, facts.disk // MIB
+        name = device.name
+        free = facts.disk // MIB
         yield DetectedProblem(
             kind="disk-filling",
             subject=name,
@@ -175,7 +176,8 @@ def check_clock_skew(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         ahead = snapshot.clock_skews.get(device.name, 0.0)
         if abs(ahead) < CLOCK_SKEW_RESOLVE_THRESHOLD:
             continue
-        side, skew = "ahead" if ahead > 0 else "behind", abs(ahead)
+        side = "ahead" if ahead > 0 else "behind"
+        skew = abs(ahead)
         amount = f"{skew:.0f} s" if skew < 2 * DAY else f"{skew / DAY:.0f} days"
         yield DetectedProblem(
             kind="clock-wrong",

@@ -96,9 +96,11 @@ def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         newest = _newest_certificate(snapshot, device.name)
         if newest is None:
             continue
-        life, left = (newest.not_after - newest.issued_at, newest.not_after - snapshot.now)
+        life = newest.not_after - newest.issued_at
+        left = newest.not_after - snapshot.now
         if left < life * DEVICE_CERT_WARNING_FRACTION:
-            what, where = f"the certificate of {device.name}", f"on {device.name}"
+            what = f"the certificate of {device.name}"
+            where = f"on {device.name}"
             yield DetectedProblem(
                 kind="certificate-ending",
                 subject=device.name,
@@ -127,14 +129,17 @@ def check_operator_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
 def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield rollouts that need an operator to continue."""
     for name, rollout in sorted(snapshot.rollouts.items()):
-        memory, stranded = rollout.step.memory, snapshot.stranded.get(name, ())
+        memory = rollout.step.memory
+        stranded = snapshot.stranded.get(name, ())
         what = f"revision {rollout.scope.version} of {name}"
         why = f": {memory.reason}" if memory.reason else ""
-        text, after = "", DEFAULT_ALERT_DELAY
+        text = ""
+        after = DEFAULT_ALERT_DELAY
         if memory.phase == "paused" and memory.paused:
             text = f"{what} is paused{why}"
         elif memory.phase == "promotable":
-            text, after = (f"{what} is waiting to be promoted{why}", PROMOTION_ALERT_DELAY)
+            text = f"{what} is waiting to be promoted{why}"
+            after = PROMOTION_ALERT_DELAY
         elif memory.phase == "failed":
             remaining = join_truncated(rollout.scope.nodes_on_new_revision)
             exception = f", except on {remaining}" if remaining else ""
@@ -152,7 +157,8 @@ def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
 
 def check_undecryptable_secrets(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield secrets that a workload uses but no device can decrypt."""
-    ledger, sealed = snapshot.view.ledger, snapshot.view.sealed
+    ledger = snapshot.view.ledger
+    sealed = snapshot.view.sealed
     available = {name for each in snapshot.approved_devices for name in sealed.get(each.device, ())}
     for deployment in sorted(ledger.deployments.values(), key=lambda each: each.name):
         names = {name for each in deployment.workloads for name in each.secrets}

@@ -96,7 +96,8 @@ class AlertEvaluator(Struct, kw_only=True):
 
     def _detect_problems(self, now: float) -> tuple[DetectedProblem, ...]:
         """Run the rules that the hub has enough information for, and keep other alerts open."""
-        state, snapshot = self.writer.state, self._snapshot(now)
+        state = self.writer.state
+        snapshot = self._snapshot(now)
         if is_ready_to_evaluate(state, now):
             return rules.evaluate_alert_rules(snapshot)
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering

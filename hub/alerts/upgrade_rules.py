@@ -16,7 +16,8 @@ WAITING_ALERT_DELAY = 3600.0
 
 def check_upgrades(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield the devices that need an operator. Skipping a device or aborting acknowledges it."""
-    progress, upgrade = snapshot.upgrade.progress, snapshot.view.ledger.upgrade
+    progress = snapshot.upgrade.progress
+    upgrade = snapshot.view.ledger.upgrade
     is_aborted = upgrade is not None and upgrade.action == "abort"
     skip = "`edgectl upgrade resume` skips it"
     waiting_delay = WAITING_ALERT_DELAY + _longest_busy_limit(snapshot) if upgrade else 0.0
@@ -33,13 +34,15 @@ def check_upgrades(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             continue
         elif row.state == UpgradeState.BLOCKED:
             text = f"{step} is blocked on {row.name}: {row.reason}"
-            advice, delay = f"edgectl describe node {row.name}; {skip}", BLOCKED_ALERT_DELAY
+            advice = f"edgectl describe node {row.name}; {skip}"
+            delay = BLOCKED_ALERT_DELAY
         elif _is_kept_waiting(row, snapshot):
             text = f"{step} cannot start on {row.name}: {row.reason or row.state}"
             advice = "remove the cause, or open the next wave with `edgectl upgrade promote`"
             delay = waiting_delay
         elif row.state == UpgradeState.FAILED:
-            kind, text = "upgrade-failed", f"{step} was rolled back on {row.name}: {row.reason}"
+            kind = "upgrade-failed"
+            text = f"{step} was rolled back on {row.name}: {row.reason}"
             is_undone = progress.phase in {"reverting", "reverted"} and not row.is_revert
             accept = "`edgectl upgrade abort` accepts the rollback" if is_undone else skip
             advice = f"`edgectl logs --system --failed-upgrade {row.name}` shows its log; {accept}"

@@ -140,7 +140,8 @@ class CertificateRoutes(Struct):
 
     async def revoke(self, request: Request) -> Response:
         """Revoke all read-only MQTT certificates that have the given name; idempotent."""
-        writer, name = self.writer, request.path_params["name"]
+        writer = self.writer
+        name = request.path_params["name"]
         operator = require_fleet_wide_operator(request, writer.state.ledger, "revoke a certificate")
 
         def add_revoked(stored: str) -> str:

@@ -25,7 +25,9 @@ class StoreMaintenance:
 
     def __init__(self, writer: StateWriter, worker: BlobWorker) -> None:
         """Set up without starting anything."""
-        self._writer, self._worker, self._store = writer, worker, writer.blobs
+        self._writer = writer
+        self._worker = worker
+        self._store = writer.blobs
         self._reports: dict[str, FollowerReport] = {}
         self.collector = GarbageCollector(self._store)
         self.scrubs = ScrubSchedule(self._store)
@@ -53,7 +55,8 @@ class StoreMaintenance:
 
     async def describe(self, scope: str = "") -> ImageStore:
         """Return the images that a scope may see, and how full the store is."""
-        state, copies = self._writer.state, [each.images for each in self.followers]
+        state = self._writer.state
+        copies = [each.images for each in self.followers]
         references = retention.needed_references(state, self.collector.references)
         current = {name: each.version for name, each in state.ledger.deployments.items()}
         if (upgrade := state.ledger.upgrade) and upgrade.action != "abort":

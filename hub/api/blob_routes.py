@@ -47,7 +47,8 @@ class BlobRoutes:
 
     def __init__(self, writer: StateWriter) -> None:
         """Set up the routes; call ``worker.aclose()`` at shutdown."""
-        self._writer, self._store = writer, writer.blobs
+        self._writer = writer
+        self._store = writer.blobs
         self.worker = BlobWorker(self._store)
         self.maintenance = StoreMaintenance(writer, self.worker)
         self._bodies = ResourceQuota(total_max=64 * MIB, sender_max=32 * MIB)
@@ -56,7 +57,8 @@ class BlobRoutes:
     async def query(self, request: Request) -> Response:
         """Return which of the given images and blobs the hub has."""
         query = await self._read_json(request, BlobQuery, QUERY_MAX_BYTES)
-        scope, maintenance = self._scope(request), self.maintenance
+        scope = self._scope(request)
+        maintenance = self.maintenance
         await self._share_given_images(scope, query.images)
         if query.verify:
             digests = await asyncio.to_thread(maintenance.list_files, query, scope)
@@ -82,7 +84,8 @@ class BlobRoutes:
 
     async def put_blob(self, request: Request) -> Response:
         """Add pieces to an upload; the last ones store the blob if its digest is correct."""
-        digest, scope = _digest(request.path_params["digest"]), self._scope(request)
+        digest = _digest(request.path_params["digest"])
+        scope = self._scope(request)
         size = requests.get_int_query_param(request, "size", -1)
         first = requests.get_int_query_param(request, "first_piece", 0)
         if not 0 <= size <= BLOB_MAX_BYTES:
@@ -101,7 +104,8 @@ class BlobRoutes:
 
     async def put_index(self, request: Request) -> Response:
         """Store an image whose layers are all there."""
-        image_id, scope = _digest(request.path_params["digest"]), self._scope(request)
+        image_id = _digest(request.path_params["digest"])
+        scope = self._scope(request)
         response = await self._upload(
             request,
             lambda body: StoreIndex(
@@ -128,7 +132,8 @@ class BlobRoutes:
 
     async def get_blob(self, request: Request) -> Response:
         """Return the smallest pack of a layer for the offered bases, or 202 while it is made."""
-        store, scope = self._store, self._scope(request)
+        store = self._store
+        scope = self._scope(request)
         digest = _digest(request.path_params["digest"])
         image_id = _digest(requests.get_query_param(request, "image"))
         first_piece = requests.get_int_query_param(request, "first_piece", 0)
@@ -159,7 +164,8 @@ class BlobRoutes:
         upgrade = None
         seen = {name: each.version for name, each in self._writer.state.ledger.deployments.items()}
         while True:
-            changed, state = self._writer.changes.next_change_event(), self._writer.state
+            changed = self._writer.changes.next_change_event()
+            state = self._writer.state
             current = state.ledger.deployments
             revised = [each for name, each in current.items() if seen.get(name) != each.version]
             seen |= {each.name: each.version for each in revised}
@@ -208,7 +214,8 @@ class BlobRoutes:
 
     def _readable_images(self, request: Request, image_id: str) -> list[str]:
         """Return an image and its other versions that the caller may read, or raise 404."""
-        state, device = self._writer.state, request.state.device
+        state = self._writer.state
+        device = request.state.device
         uses = access.related_image_uses(state, image_id)
         if device and device != api.FOLLOWER_LOGIN:
             images = releases.releases_for_device(state, device, image_id)
@@ -226,7 +233,8 @@ class _PackResponse(StreamingResponse):
     def __init__(self, body: PackBody, slot: QuotaReservation) -> None:
         headers = {"Content-Length": str(body.size)}
         super().__init__(body.chunks, headers=headers, media_type=BINARY_MEDIA_TYPE)
-        self._file, self._slot = body.file, slot
+        self._file = body.file
+        self._slot = slot
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_in_time(message: Message) -> None:

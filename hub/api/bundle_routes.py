@@ -28,8 +28,10 @@ class BundleRoutes(Struct):
 
     async def export_site(self, request: Request) -> Response:
         """Sign a site's assignments ahead, and return each device's documents."""
-        writer, site = self.writer, request.path_params["name"][:63]
-        state, now = writer.state, writer.clock()
+        writer = self.writer
+        site = request.path_params["name"][:63]
+        state = writer.state
+        now = writer.clock()
         statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now).values()
         members = [each for each in statuses if each.site == site and not each.is_revoked]
         if not members:

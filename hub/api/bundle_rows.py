@@ -31,7 +31,8 @@ def permission_problem(
     A bundle advances the rollout of everything that the site runs, and contains its images. So an
     operator with a scope must own all of that.
     """
-    scope, exported = operator.scope, {each.device for each in members}
+    scope = operator.scope
+    exported = {each.device for each in members}
     if operator.expires_at <= now:
         return "your operator key has expired"
     if authority.is_fleet_wide_scope(scope):
@@ -105,7 +106,8 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     Health reports get a batch of their own, because a device does not store the enrolment records
     in a batch that has reports.
     """
-    cache, assignment = state.cache, state.assignments[status.device]
+    cache = state.cache
+    assignment = state.assignments[status.device]
     held = {each.stream: each for each in status.latest.report.held} if status.latest else {}
     since = (held["trust"].version,) if "trust" in held else (0,)
     yield from _split(each for each in cache.trust if each.counter > since)
@@ -146,7 +148,8 @@ def _needed_workloads(state: HubState, status: DeviceStatus) -> Iterator[Workloa
     replicas = status.latest.report.replicas if status.latest else ()
     healthy = {(each.slot, each.version) for each in replicas if each.healthy}
     for place in state.assignments[status.device].replicas:
-        name, newest = place.deployment, state.ledger.deployments.get(place.deployment)
+        name = place.deployment
+        newest = state.ledger.deployments.get(place.deployment)
         is_newest = newest is not None and newest.version == place.version
         present = {
             e
@@ -191,7 +194,9 @@ def _unplaced_warnings(state: HubState, members: Sequence[DeviceStatus]) -> Iter
 def _rollout_warnings(
     state: HubState, rollout: RolloutState, nodes: set[NodeName]
 ) -> Iterator[str]:
-    scope, settings, name = rollout.scope, rollout.spec.rollout, rollout.scope.deployment
+    scope = rollout.scope
+    settings = rollout.spec.rollout
+    name = rollout.scope.deployment
     local = [unit for unit in scope.units if unit.node in nodes]
     pending = [unit for unit in local if unit.running != scope.version and not unit.bad]
     if local and rollout.step.memory.is_rollback:

@@ -65,7 +65,8 @@ class RemoteCallRoutes:
         """Return the device's new replies to a remote call, long-polling if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.get_int_query_param(request, "after", 0)
-        loop, calls = asyncio.get_running_loop(), self.writer.calls
+        loop = asyncio.get_running_loop()
+        calls = self.writer.calls
         ends_at = loop.time() + min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
         call = _parse_call_id(number)
         while True:
@@ -87,7 +88,8 @@ class RemoteCallRoutes:
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
             raise requests.not_found(f"there is no device {node[:63]!r}")
-        presence, latest = state.presence.get(device), state.reports.get(device)
+        presence = state.presence.get(device)
+        latest = state.reports.get(device)
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
             raise RequestError(HTTP_CONFLICT, "not-connected", problem)
@@ -97,7 +99,8 @@ class RemoteCallRoutes:
 
     def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
         """Open a remote call on its first frame; for later frames, check that the call exists."""
-        calls, trust = self.writer.calls, self.writer.state.ledger.trust
+        calls = self.writer.calls
+        trust = self.writer.state.ledger.trust
         if frame.kind == frames.CLIENT_HELLO_FRAME:
             calls.open(frame.call, node, self.writer.clock())
             operators = trust.operators if trust else ()
@@ -115,7 +118,9 @@ class RemoteCallRoutes:
         The hub cannot read the command. It passes a digest of the record to the device, which
         refuses any other command. Older clients send no record, and get an unsigned entry.
         """
-        state, record, digest = self.writer.state, None, b""
+        state = self.writer.state
+        record = None
+        digest = b""
         if signed:
             if len(hello.content) != handshake.KEY_BYTES:
                 raise requests.malformed_request_error("the call's first frame must be one key")

@@ -51,7 +51,8 @@ class MetricsRoutes(Struct):
         return requests.as_json(RevokedIntegrations(names=names))
 
     async def _exposition(self) -> MetricsPage:
-        exposition, view = MetricsPage(), self._writer.state.view(self._writer.clock())
+        exposition = MetricsPage()
+        view = self._writer.state.view(self._writer.clock())
         metrics.add_hub_metrics(exposition, self._version, self._writer.backlog.counters)
         metrics.add_deployment_metrics(exposition, rows.deployment_rows(view))
         upgrade = self._writer.state.plan_upgrade(view.statuses, self._writer.clock())

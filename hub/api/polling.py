@@ -68,7 +68,8 @@ class DevicePaginator:
         """Return the page of devices after the name ``after``; ``fill`` builds the page."""
         is_continuation = after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
         if self._view is None or not is_continuation:
-            self._view, self._snapshot_at = self._snapshot(), now
+            self._view = self._snapshot()
+            self._snapshot_at = now
         page = fill(self._view)
         self._next = page.next
         if not page.next:
@@ -98,7 +99,8 @@ class LongPoller(Struct, kw_only=True):
         while True:
             if etag:
                 await self._wait_for_turn()
-            latest, began = self.changes.next_change_event(), loop.time()
+            latest = self.changes.next_change_event()
+            began = loop.time()
             result = encode_with_etag(render())
             self._pause = (loop.time() - began) * PAUSE_TO_RENDER_TIME_RATIO
             self._next_at = max(self._next_at, loop.time() + self._pause)

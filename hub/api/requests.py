@@ -17,11 +17,19 @@ from edge.errors import RequestError
 from edge.events.query import EventFilter
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
-HTTP_OK, HTTP_NOT_MODIFIED = 200, 304
-HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN = 400, 401, 403
-HTTP_NOT_FOUND, HTTP_METHOD_NOT_ALLOWED = 404, 405
-HTTP_REQUEST_TIMEOUT, HTTP_CONFLICT, HTTP_TOO_LARGE, HTTP_TOO_MANY_REQUESTS = 408, 409, 413, 429
-HTTP_INTERNAL_ERROR, HTTP_UNAVAILABLE = 500, 503
+HTTP_OK = 200
+HTTP_NOT_MODIFIED = 304
+HTTP_BAD_REQUEST = 400
+HTTP_UNAUTHORISED = 401
+HTTP_FORBIDDEN = 403
+HTTP_NOT_FOUND = 404
+HTTP_METHOD_NOT_ALLOWED = 405
+HTTP_REQUEST_TIMEOUT = 408
+HTTP_CONFLICT = 409
+HTTP_TOO_LARGE = 413
+HTTP_TOO_MANY_REQUESTS = 429
+HTTP_INTERNAL_ERROR = 500
+HTTP_UNAVAILABLE = 503
 JSON_MEDIA_TYPE = "application/json"
 UPCOMING_DEPLOY_HEADER = "tutti-deploying"
 """Request header by which `edgectl` announces a deploy, so devices can start Podman early."""
@@ -97,7 +105,8 @@ async def read_body(
     Bytes beyond `QUOTA_EXEMPT_BODY_BYTES` count against the shared memory quota. ``seconds``
     replaces `BODY_TIMEOUT`.
     """
-    content, seconds = bytearray(), seconds or BODY_TIMEOUT
+    content = bytearray()
+    seconds = seconds or BODY_TIMEOUT
     try:
         async with asyncio.timeout(seconds):
             async for part in request.stream():

@@ -39,7 +39,8 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
 
 def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     """Return a snapshot of the fleet and its rollouts as of ``now``."""
-    view, ledger = state.view(now), state.ledger
+    view = state.view(now)
+    ledger = state.ledger
     return RolloutSnapshot(
         fleet=view,
         placement=CurrentPlacement(

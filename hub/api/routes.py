@@ -250,7 +250,8 @@ class Api:
         with self._bodies.reserve(address) as hold:
             body = await requests.read_body(request, LOGIN_BODY_MAX_BYTES, hold)
         token = secrets.token_urlsafe(SESSION_TOKEN_BYTES)
-        ledger, now = self._writer.state.ledger, self._writer.clock()
+        ledger = self._writer.state.ledger
+        now = self._writer.clock()
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
             self._writer.backlog.record_rejected_message(refused, now)
@@ -274,7 +275,8 @@ class Api:
 
     async def get_device_metrics(self, request: Request) -> Response:
         """Return a device's metrics."""
-        name, keys = request.path_params["name"], requests.get_query_param(request, "keys")
+        name = request.path_params["name"]
+        keys = requests.get_query_param(request, "keys")
         if name not in self._writer.state.ledger.names:
             raise requests.not_found(f"there is no device {name[:63]!r}")
         render = partial(telemetry_rows.device_metrics, self._writer.history, name, keys)
@@ -283,7 +285,8 @@ class Api:
     async def latest_metrics(self, request: Request) -> Response:
         """Return one page of devices with their latest metrics, sorted by device name."""
         after, keys = (requests.get_query_param(request, name) for name in ("after", "keys"))
-        history, limit = self._writer.history, _page_size(request)
+        history = self._writer.history
+        limit = _page_size(request)
 
         def fill(view: FleetView) -> Figures:
             return telemetry_rows.latest_metrics(view, history, keys, after, limit)
@@ -292,7 +295,8 @@ class Api:
 
     async def get_traffic_and_flash_writes(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        history, traffic = self._writer.history, self._writer.traffic
+        history = self._writer.history
+        traffic = self._writer.traffic
         result = telemetry_rows.traffic_and_flash_rows(self._view(), history, traffic)
         return requests.as_json(result)
 
@@ -323,7 +327,8 @@ class Api:
 
     async def get_deployment_revision(self, request: Request) -> Response:
         """Return the signed document of one revision of a deployment."""
-        name, version = request.path_params["name"], request.path_params["version"]
+        name = request.path_params["name"]
+        version = request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
         number = int(version) if is_number and len(version) <= REVISION_MAX_DIGITS else 0
         result = self._writer.state.cache.history.revision(name, number)
@@ -362,7 +367,8 @@ class Api:
         """
         is_following = bool(requests.get_query_param(request, "after"))
         after = requests.get_int_query_param(request, "after", 0) if is_following else None
-        limit, query = _page_size(request), requests.event_filter(request)
+        limit = _page_size(request)
+        query = requests.event_filter(request)
         wait = min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
         ends_at = asyncio.get_running_loop().time() + wait
         if query.kind == RUN_EVENT_KIND and not wait:  # include a run that has just finished
@@ -378,7 +384,8 @@ class Api:
         """Return the progress of the newest upgrade."""
 
         def render() -> UpgradeProgress:
-            state, now = self._writer.state, self._writer.clock()
+            state = self._writer.state
+            now = self._writer.clock()
             statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
             return state.plan_upgrade(statuses, now).progress
 
@@ -424,13 +431,15 @@ class Api:
         """
 
         async def guarded(request: Request) -> Response:
-            token, ledger = requests.bearer_token(request), self._writer.state.ledger
+            token = requests.bearer_token(request)
+            ledger = self._writer.state.ledger
             session = token and self._sessions.find_session(token, ledger, self._writer.clock())
             if not session:
                 self._admit(request)
                 problem = "no valid session; log in by signing a nonce from /v1/challenge"
                 raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
-            request.state.operator, request.state.device = session.key, ""
+            request.state.operator = session.key
+            request.state.device = ""
             writer = self._writer
             request.state.is_authorised = lambda: sessions.is_authorised(
                 session.key, writer.state.ledger, writer.clock()
@@ -450,7 +459,8 @@ class Api:
         async def guarded(request: Request) -> Response:
             if requests.bearer_token(request) is not None:
                 return await for_operator(request)
-            address, ledger = self._admit(request), self._writer.state.ledger
+            address = self._admit(request)
+            ledger = self._writer.state.ledger
             header = request.headers.get("authorization", "")
             device = self._sessions.find_device(header, ledger, self._writer.clock())
             if not device:
@@ -458,7 +468,8 @@ class Api:
                 raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
             if ledger.is_revoked(device):
                 raise RequestError(requests.HTTP_FORBIDDEN, "revoked", "this device was revoked")
-            request.state.device, request.state.restricted = device, None
+            request.state.device = device
+            request.state.restricted = None
             response = await endpoint(request)
             self._rate_limits.refund_token(address)
             return response

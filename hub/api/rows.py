@@ -74,7 +74,8 @@ def with_reverted_upgrade(page: Nodes, view: FleetView, plan: Callable[[], Upgra
     statuses = (each.latest.report.upgrade for each in view.statuses.values() if each.latest)
     if not any(each and each.state == UpgradeState.FAILED for each in statuses):
         return page  # planning is slow in a large fleet
-    progress, nodes = plan().progress, []
+    progress = plan().progress
+    nodes = []
     reverted = {each.name for each in progress.devices if each.state == UpgradeState.REVERTED}
     for row in page.nodes:
         status = row.upgrade
@@ -173,7 +174,8 @@ def _facts(facts: Facts) -> FactsRow:
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     """Return the API rows of the replicas of one deployment or of all, sorted by replica ID."""
-    prefix, candidates = (f"{deployment}/" if deployment else "", _takeover_candidates(view))
+    prefix = f"{deployment}/" if deployment else ""
+    candidates = _takeover_candidates(view)
     devices = (each for each in view.statuses.values() if not each.is_revoked)
     rows = [row for device in devices for row in _replicas_on(view, device, prefix, candidates)]
     duplicates_first = sorted(view.left_behind, key=lambda each: not each.is_duplicate)
@@ -351,7 +353,8 @@ def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
     deployment = view.ledger.deployments.get(row.deployment)
     if deployment is None or row.workload not in secret_rotation.services_with_secrets(deployment):
         return row
-    reported, rotation = secret_rotation.parse_state(row.reason), view.rotations.get(row.deployment)
+    reported = secret_rotation.parse_state(row.reason)
+    rotation = view.rotations.get(row.deployment)
     state = rotation.states.get((row.node, row.slot)) if rotation else None
     if state is None:
         return structs.replace(row, rotation=reported or "current")
@@ -473,9 +476,11 @@ def _unschedulable(placed: Placement, name: str) -> Iterator[Unplaced | Unmatche
 
 def _unplaced_row(failure: Unplaced | Unmatched) -> UnplacedRow:
     if isinstance(failure, Unplaced):
-        slot, workload = failure.slot, workload_of(failure.slot)
+        slot = failure.slot
+        workload = workload_of(failure.slot)
     else:
-        slot, workload = Slot(""), failure.workload
+        slot = Slot("")
+        workload = failure.workload
     reasons: dict[str, str] = dict(sorted(failure.reasons.items()))
     problem = placement.explain(failure)
     return UnplacedRow(slot=slot, workload=workload, reasons=reasons, problem=problem)

@@ -83,7 +83,8 @@ class _TimeoutProtocol(H11Protocol):
     def _set_deadline(self, state: object) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
-        self._awaited, self._deadline = state, None
+        self._awaited = state
+        self._deadline = None
         if state is not None:  # the rest of a body that was refused may be large
             timeout = BODY_TIMEOUT if state is h11.SEND_BODY else self._request_timeout
             self._deadline = self.loop.call_later(timeout, self.transport.abort)

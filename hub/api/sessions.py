@@ -130,7 +130,8 @@ class Sessions:
             content = sealing.from_text(nonce)
         except ValueError:
             return 0.0
-        body, proof = content[:-NONCE_HMAC_BYTES], content[-NONCE_HMAC_BYTES:]
+        body = content[:-NONCE_HMAC_BYTES]
+        proof = content[-NONCE_HMAC_BYTES:]
         if len(content) != NONCE_BYTES or not hmac.compare_digest(proof, self._proof(body)):
             return 0.0
         ends_at = float(int.from_bytes(body[NONCE_RANDOM_BYTES:]))

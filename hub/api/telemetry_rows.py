@@ -42,7 +42,8 @@ def latest_metrics(
 
     def row(status: DeviceStatus) -> FiguresRow:
         name = status.name
-        latest, rates = history.latest(name), history.network_traffic_rates(name)
+        latest = history.latest(name)
+        rates = history.network_traffic_rates(name)
         return FiguresRow(
             node=name,
             site=status.site,

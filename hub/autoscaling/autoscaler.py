@@ -44,7 +44,8 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
 
     def format_scale_summary(self, now: float) -> str:
         """Format the replica count, the range and the CPU utilisation."""
-        usage, maximum = self.tracker.cpu_utilisation(now), slot_kinds.max_replicas(self.workload)
+        usage = self.tracker.cpu_utilisation(now)
+        maximum = slot_kinds.max_replicas(self.workload)
         text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
         text += "" if usage is None else f", {usage * PERCENT:.0f} %"
         return f"{text}; {self.obstacle}" if self.obstacle else text
@@ -112,7 +113,8 @@ def drop_unschedulable_replicas(
 
     Returns the updated autoscaler statuses and placement.
     """
-    decisions, unplaced = dict(scales), []
+    decisions = dict(scales)
+    unplaced = []
     for entry in placed.unplaced:
         name = f"{deployment_of(entry.slot)}/{workload_of(entry.slot)}"
         scaling = decisions.get(name)

@@ -61,7 +61,8 @@ class LoadTracker(Struct, kw_only=True):
             self._since = now
         elif trend != self._trend:
             self._since = self._until  # a sample averages the time before it
-        self._trend, self._until = trend, now
+        self._trend = trend
+        self._until = now
         return self.recommended_change(now) not in {0, previous}
 
     def cpu_utilisation(self, now: float) -> float | None:
@@ -79,7 +80,8 @@ class LoadTracker(Struct, kw_only=True):
         return self._trend if is_due and self.cpu_utilisation(now) is not None else 0
 
     def _current_trend(self, now: float) -> int:
-        usage, count = self.cpu_utilisation(now), sum(self.replicas.values())
+        usage = self.cpu_utilisation(now)
+        count = sum(self.replicas.values())
         if usage is None:
             return 0
         if usage > self.target:

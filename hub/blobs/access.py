@@ -82,7 +82,8 @@ def related_image_uses(state: HubState, image_id: str) -> list[ImageUse]:
 
 def images_for_device(state: HubState, device: str, uses: Sequence[ImageUse]) -> list[str]:
     """Return the IDs of the images whose workload may run on a device, without duplicates."""
-    ledger, latest = state.ledger, state.reports.get(device)
+    ledger = state.ledger
+    latest = state.reports.get(device)
     approval = ledger.word_on(device)
     if approval is None or ledger.is_revoked(device) or not ledger.may_run(device):
         return []

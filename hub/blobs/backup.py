@@ -25,7 +25,8 @@ def copy_store(source: Path, target: Path, *, is_mirror: bool) -> None:
         files.make_folder(target)
         names = _list_files(source)
         for name in names:
-            old, new = target / name, source / name
+            old = target / name
+            new = source / name
             with suppress(FileNotFoundError):  # the running hub has deleted it
                 if not old.exists() or (is_mirror and _version(old) != _version(new)):
                     _copy_file(new, old)

@@ -31,17 +31,20 @@ class GarbageCollector:
 
     def __init__(self, store: BlobStore) -> None:
         """Load the record. Without one, every unused file gets another day."""
-        self._store, self._path = store, Path(store.folder, USAGE_FILE)
+        self._store = store
+        self._path = Path(store.folder, USAGE_FILE)
         self._saved = _Usage()
         with suppress(OSError, msgspec.MsgspecError, UnicodeError):
             self._saved = msgspec.json.decode(self._path.read_bytes(), type=_Usage)
-        self.references, self._ages = self._saved.references, self._saved.ages
+        self.references = self._saved.references
+        self._ages = self._saved.ages
         self.collected_at = self._saved_at = time.monotonic()
 
     async def collect(self, state: HubState, log: Callable[[str], None]) -> None:
         """Update the references, and delete expired files."""
         self.references = retention.needed_references(state, self.references)
-        before, self.collected_at = self.collected_at, time.monotonic()
+        before = self.collected_at
+        self.collected_at = time.monotonic()
         if state.is_trusted_by_fleet and not state.recovery.is_recovering:
             try:
                 await asyncio.to_thread(self.sweep, self.collected_at - before)
@@ -50,7 +53,8 @@ class GarbageCollector:
 
     def sweep(self, elapsed: float) -> None:
         """Add ``elapsed`` seconds to the age of each unused file, and delete the expired ones."""
-        store, folder = self._store, Path(self._store.folder)
+        store = self._store
+        folder = Path(self._store.folder)
         if not folder.exists():
             return
         with store.lock():
@@ -69,11 +73,13 @@ class GarbageCollector:
         if usage.references != self._saved.references or (is_due and usage != self._saved):
             with suppress(StoreError):  # a full disk has its own alert; the next sweep retries
                 files.write(self._path, msgspec.json.encode(usage))
-                self._saved, self._saved_at = usage, self.collected_at
+                self._saved = usage
+                self._saved_at = self.collected_at
 
     def _unused_files(self, images: Collection[str]) -> dict[str, int]:
         """Return the modification times of unused records, uploads and leftovers of crashes."""
-        store, folder = self._store, Path(self._store.folder)
+        store = self._store
+        folder = Path(self._store.folder)
         records = filter(None, map(store.read_image_record, images))
         used = {*images, *(layer.digest for each in records for layer in each.layers)}
         unused = {}

@@ -50,7 +50,8 @@ def plan_download(
 
 def plan_deltas(store: BlobStore, image_id: str, old_image_id: str) -> list[MakeDelta]:
     """Return the deltas that an upgrade between two images needs and that are not cached yet."""
-    new, old = layer_digests(store, image_id), layer_digests(store, old_image_id)
+    new = layer_digests(store, image_id)
+    old = layer_digests(store, old_image_id)
     bases = _bases(store, new, old)
     added = (each for each in new if bases and each not in old)
     return [MakeDelta(digest=e, bases=bases) for e in added if _needs_delta(store, e, bases)]
@@ -73,7 +74,8 @@ def open_smallest(
 
 def answer_query(store: BlobStore, query: BlobQuery, scope: str) -> BlobQueryResult:
     """Return the queried images and blobs that a scope may use, and keep them for a day."""
-    sizes, offered = {}, frozenset(query.bases)
+    sizes = {}
+    offered = frozenset(query.bases)
 
     def has_base(digest: str) -> bool:
         return digest in offered and store.find_blob(digest, scope) is not None

@@ -19,7 +19,9 @@ CACHED_PIECES = 8  # the prefixes of consecutive pieces overlap
 
 def record_ends(pack: BinaryIO) -> list[int]:
     """Return the end offset of the header and of each complete piece."""
-    size, ends, offset = os.fstat(pack.fileno()).st_size, [], 0
+    size = os.fstat(pack.fileno()).st_size
+    ends = []
+    offset = 0
     with suppress(InvalidPackError):
         while (offset := offset + packs.record_size(os.pread(pack.fileno(), 4, offset))) <= size:
             ends.append(offset)
@@ -32,7 +34,8 @@ class BlobReaders(ExitStack):
     def __init__(self, store: BlobStore, scope: str = "") -> None:
         """Allow access to the blobs that a scope has uploaded; "" allows all."""
         super().__init__()
-        self._store, self._scope = store, scope
+        self._store = store
+        self._scope = scope
         self._read_piece = lru_cache(maxsize=CACHED_PIECES)(_read_piece)
 
     def open(self, digest: str) -> tuple[ReadRange, int]:
@@ -41,12 +44,14 @@ class BlobReaders(ExitStack):
         if blob is None:
             raise InvalidPackError(f"the pack needs {digest[:71]!r}, which is missing")
         pack = self.enter_context(self._store.pack_path(digest).open("rb"))
-        ends, size = record_ends(pack), blob.size
+        ends = record_ends(pack)
+        size = blob.size
         if len(ends) != packs.piece_count(size) + 1:
             raise InvalidPackError(f"the stored pack of {digest} is damaged")
 
         def read(offset: int, length: int) -> bytes:
-            end, parts = min(offset + length, size), []
+            end = min(offset + length, size)
+            parts = []
             while offset < end:
                 number, start = divmod(offset, PIECE_BYTES)
                 piece_size = min(PIECE_BYTES, size - number * PIECE_BYTES)

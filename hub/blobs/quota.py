@@ -22,7 +22,8 @@ def check_quota(store: BlobStore, scope: str, quota: int | None, needed: int) ->
         with suppress(FileNotFoundError):  # the garbage collector has deleted it
             needed += path.stat().st_size + FILE_OVERHEAD_BYTES
     if needed > quota:
-        total, limit = format_size(needed), format_size(quota)
+        total = format_size(needed)
+        limit = format_size(quota)
         problem = f"the deploy key's uploads would take {total}, and its quota is {limit}"
         advice = "raise it with `edgectl deploy-key renew NAME --quota SIZE`"
         raise hub_full_error(f"{problem}; {advice}")

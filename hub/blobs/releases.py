@@ -21,7 +21,9 @@ def reported_releases(state: HubState) -> dict[str, UpgradeStatus]:
 
 def releases_for_device(state: HubState, device: str, image_id: str) -> list[str]:
     """Return a release that a device may read, followed by its possible bases; otherwise none."""
-    ledger, upgrade, latest = state.ledger, state.ledger.upgrade, state.reports.get(device)
+    ledger = state.ledger
+    upgrade = state.ledger.upgrade
+    latest = state.reports.get(device)
     if upgrade is None or ledger.is_revoked(device) or not ledger.may_run(device):
         return []
     signed = [release_id(each) for each in (*upgrade.releases, *upgrade.fallback)]
@@ -34,9 +36,12 @@ def releases_for_device(state: HubState, device: str, image_id: str) -> list[str
 
 def upgrade_paths(state: HubState) -> list[tuple[str, str]]:
     """Return the pairs of a new release and one of those that most of its devices run."""
-    upgrade, statuses, pairs = state.ledger.upgrade, reported_releases(state).values(), []
+    upgrade = state.ledger.upgrade
+    statuses = reported_releases(state).values()
+    pairs = []
     for release in upgrade.releases if upgrade and upgrade.action != "abort" else ():
-        new, kind = release_id(release), (release.system, release.architecture)
+        new = release_id(release)
+        kind = (release.system, release.architecture)
         running = Counter(e.release for e in statuses if (e.system, e.architecture) == kind)
         del running[new]
         common = (each for each, _ in running.most_common(access.PREPARED_REVISIONS))

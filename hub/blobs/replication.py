@@ -21,7 +21,8 @@ from hub.blobs.jobs import StoreIndex, StorePieces
 from hub.blobs.store import BlobStore
 from hub.keys.identity import HubIdentity
 
-RETRY_DELAY, NO_LEADER_DELAY = 5.0, 0.5
+RETRY_DELAY = 5.0
+NO_LEADER_DELAY = 0.5
 
 
 class ImageReplicator:
@@ -29,7 +30,9 @@ class ImageReplicator:
 
     def __init__(self, store: BlobStore, address: str, log: Callable[[str], None]) -> None:
         """``address`` is this hub's own, as the other hubs know it."""
-        self._store, self._address, self._log = store, address, log
+        self._store = store
+        self._address = address
+        self._log = log
         self._scrubs = scrub.ScrubSchedule(store)
         self._stop = threading.Event()
         self._problem = ""
@@ -62,7 +65,8 @@ class ImageReplicator:
 
     def copy_images(self, hub: BlobClient) -> None:
         """Wait for images that this hub lacks and copy them; then raise the first failure."""
-        store, errors = self._store, []
+        store = self._store
+        errors = []
         own = inventory.complete_images(store)
         report = FollowerReport(address=self._address, images=own, failing=bool(self._problem))
         for image_id, scopes in hub.report_follower(report).items():

@@ -42,7 +42,8 @@ def needed_references(
 
     A dropped revision is needed while a device reports it, or if a restored database predates it.
     """
-    ledger, history = state.ledger, state.cache.history
+    ledger = state.ledger
+    history = state.cache.history
     kept = frozenset(
         ImageReference(
             name, use.deployment.version, use.image_id, use.name, use.role[-1], use.deployment.scope

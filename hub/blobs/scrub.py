@@ -26,7 +26,8 @@ class ScrubSchedule:
         """Return the digests to verify at this monotonic time."""
         digests = (*self._store.list_digests("images"), *self._store.list_digests("layers"))
         times = {each: self._verified_at.get(each, now - SCRUB_INTERVAL - 1) for each in digests}
-        downloaded, self.downloaded = self.downloaded, set()
+        downloaded = self.downloaded
+        self.downloaded = set()
         due = [e for e in digests if e in downloaded and now - times[e] > DOWNLOAD_SCRUB_INTERVAL]
         due += [e for e in digests if e not in due and now - times[e] > SCRUB_INTERVAL][:1]
         self._verified_at = times | dict.fromkeys(due, now)
@@ -37,7 +38,8 @@ def remove_if_damaged(store: BlobStore, digest: str) -> bool:
     """Verify a stored layer or image index; return whether it was damaged. This imports zstd."""
     from edge.blobs import packs  # noqa: PLC0415
 
-    blob, image = store.find_blob(digest), store.find_image(digest)
+    blob = store.find_blob(digest)
+    image = store.find_image(digest)
     if blob is None and image is None:
         return False
     path = store.pack_path(digest) if blob else store.index_path(digest)

@@ -31,7 +31,8 @@ from edge.errors import RequestError
 from edge.units import GIB, format_size
 from hub.settings import DEFAULT_BLOBS_MAX
 
-FOLDER, USAGE_FILE = "blobs", "usage.json"
+FOLDER = "blobs"
+USAGE_FILE = "usage.json"
 DISK_RESERVE_BYTES = GIB
 """The disk space that the store leaves free for the database and the broker."""
 HTTP_INSUFFICIENT_STORAGE = 507
@@ -114,7 +115,8 @@ class BlobStore(Struct, frozen=True):
         A fleet-wide operator's pack replaces an existing one, which repairs a damaged file.
         """
         with self.lock():
-            path, before = self.pack_path(digest), self.find_blob(digest)
+            path = self.pack_path(digest)
+            before = self.find_blob(digest)
             if before and scope:
                 pack.unlink()
             else:
@@ -126,7 +128,8 @@ class BlobStore(Struct, frozen=True):
     def add_image(self, image_id: str, layers: tuple[Layer, ...], scope: str, index: bytes) -> None:
         """Store a verified, compressed image index."""
         with self.lock():
-            path, before = self.index_path(image_id), self.read_image_record(image_id)
+            path = self.index_path(image_id)
+            before = self.read_image_record(image_id)
             files.write(path, index)
             _write_record(path, StoredImage(layers=layers, scopes=_with_scope(before, scope)))
 
@@ -192,7 +195,8 @@ class BlobStore(Struct, frozen=True):
 
     def make_room(self, needed: int) -> None:
         """Evict the least recently used deltas until ``needed`` bytes fit, or raise."""
-        under_limit, spare = self.max_bytes - self.used_bytes(), self.spare_disk_bytes()
+        under_limit = self.max_bytes - self.used_bytes()
+        spare = self.spare_disk_bytes()
         lacking = needed - min(under_limit, spare)
         deltas = _stat_files(Path(self.folder, "deltas")) if lacking > 0 else ()
         for path, status in sorted(deltas, key=lambda each: each[1].st_mtime):

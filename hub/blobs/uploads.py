@@ -56,7 +56,8 @@ def store_pieces(store: BlobStore, job: StorePieces) -> UploadStatus:
 
 
 def _continue_upload(store: BlobStore, job: StorePieces, path: Path) -> UploadStatus:
-    ends, total = [], packs.piece_count(job.size)
+    ends = []
+    total = packs.piece_count(job.size)
     if path.exists():
         with path.open("rb") as file:
             ends = pack_files.record_ends(file)

@@ -100,7 +100,8 @@ def main() -> None:
     """Run jobs until the hub closes stdin."""
     sys.setswitchinterval(SWITCH_INTERVAL)
     queues = defaultdict[object, ThreadPoolExecutor](partial(ThreadPoolExecutor, 1))
-    stdin, output_lock = sys.stdin.buffer, threading.Lock()
+    stdin = sys.stdin.buffer
+    output_lock = threading.Lock()
     with suppress(KeyboardInterrupt, msgspec.DecodeError):  # the hub is exiting
         while prefix := stdin.read(jobs.LENGTH.size):
             request = msgspec.msgpack.decode(stdin.read(int.from_bytes(prefix)), type=JobRequest)

@@ -105,7 +105,8 @@ class AccessController(Struct, kw_only=True):
 
     async def enforce_revocations(self) -> frozenset[str]:
         """Update the CRL and disconnect revoked clients; return those not yet disconnected."""
-        intruders, self.writer.queue.revoked_online = self.writer.queue.revoked_online, set()
+        intruders = self.writer.queue.revoked_online
+        self.writer.queue.revoked_online = set()
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation
             self.writer.queue.queue_reconnected_device(name)
@@ -116,7 +117,8 @@ class AccessController(Struct, kw_only=True):
             serials = state.revoked_serials(now)
             today = int(now // CRL_RENEW_INTERVAL)
             server = self.writer.identity.server
-            valid, revoked = valid_dashboard_clients(state, now), state.revoked_read_only_certs(now)
+            valid = valid_dashboard_clients(state, now)
+            revoked = state.revoked_read_only_certs(now)
             key = (serials, valid, today, server)
             is_changed = key != self.applied_key
             credentials = broker_credentials(self.writer, state, now) if is_changed else None

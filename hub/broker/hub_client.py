@@ -86,8 +86,11 @@ class HubMqttClient:
         """Run until cancelled; raise `ConfigError` if the broker program is missing."""
         await self.writer.adopted.wait()
         builtin = await self._builtin_broker()
-        settings, verify = self._connection_settings(), self._verify_certificate
-        host, port, folder = settings.host, settings.port, self.settings.state
+        settings = self._connection_settings()
+        verify = self._verify_certificate
+        host = settings.host
+        port = settings.port
+        folder = self.settings.state
         endpoint = BrokerEndpoint(host=host, port=port, verify=verify, mosquitto=builtin)
         evictor = AccessController(writer=self.writer, endpoint=endpoint, folder=folder)
         if builtin is not None:  # a freshly started broker has no old connections
@@ -149,10 +152,12 @@ class HubMqttClient:
         clients. An external broker may have lost last wills, so a device that does not answer what
         is published now counts as offline.
         """
-        state, now = self.writer.state, self.writer.clock()
+        state = self.writer.state
+        now = self.writer.clock()
         is_restarted = builtin is not None and builtin.starts != self.broker_starts
         if builtin is not None and is_restarted:
-            self.broker_starts, state.broker_since = builtin.starts, now
+            self.broker_starts = builtin.starts
+            state.broker_since = now
         if builtin is None:
             state.broker_since = now
         if is_restarted or math.isinf(state.subscribed_since):

@@ -42,17 +42,21 @@ RELOADED_LOG_LINE = "Reloading config."
 DATABASE_ERROR_LOG_TEXT = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
 NON_CRASH_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
-LOG_LINES_MAX, MAX_LOG_LINE_LENGTH = 50, 512
+LOG_LINES_MAX = 50
+MAX_LOG_LINE_LENGTH = 512
 CORRUPT_DB_PREFIX = f"{DATABASE_FILE}.corrupt-"
 MAX_CORRUPT_DATABASES_KEPT = 3
-RESTART_DELAY_MIN, RESTART_DELAY_MAX = 0.1, 10.0
+RESTART_DELAY_MIN = 0.1
+RESTART_DELAY_MAX = 10.0
 BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
 RELOAD_TIMEOUT = 2.0
 CLIENT_DISCONNECT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
 SPARE_FILE_DESCRIPTORS = 200  # open files in addition to the connections
 MAX_FILE_BYTES = 16 * MIB  # a revocation list of 400,000 certificates
-PRIVATE_FILE_MODE, GROUP_FILE_MODE = 0o600, 0o640
-GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
+PRIVATE_FILE_MODE = 0o600
+GROUP_FILE_MODE = 0o640
+GROUP_FOLDER_MODE = 0o750
+PRIVATE_FOLDER_MODE = 0o700
 
 
 class SupervisorConfig(Struct, frozen=True, kw_only=True):
@@ -221,7 +225,8 @@ class Mosquitto:
 
     def _write_files(self) -> None:
         """Write the broker's changed files, and make them readable by its account."""
-        credentials, config = self._credentials, self._settings.config
+        credentials = self._credentials
+        config = self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
         config = replace(config, keeps_root=keeps_root, is_builtin=True)
         config_text = mosquitto_config.render_config(config)
@@ -291,7 +296,8 @@ async def disconnect_client(
     The revocation list must already be in force, or the client reconnects. Raises `Unreachable` or
     `TrustError`.
     """
-    route, timeout = DialTarget(host, port), CLIENT_DISCONNECT_TIMEOUT
+    route = DialTarget(host, port)
+    timeout = CLIENT_DISCONNECT_TIMEOUT
     stream = await dial.open_socket(
         host, route, tls=tls, check_certificate=check_certificate, within=timeout
     )

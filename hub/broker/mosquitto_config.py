@@ -25,8 +25,12 @@ from edge.names import FleetName
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import MIB
 
-CA_FILE, CERT_FILE, KEY_FILE = "ca.pem", "server.pem", "server.key"
-CRL_FILE, ACL_FILE, CONFIG_FILE = "crl.pem", "acl", "mosquitto.conf"
+CA_FILE = "ca.pem"
+CERT_FILE = "server.pem"
+KEY_FILE = "server.key"
+CRL_FILE = "crl.pem"
+ACL_FILE = "acl"
+CONFIG_FILE = "mosquitto.conf"
 STATE_FOLDER, DATABASE_FILE = "state", "mosquitto.db"  # the only folder the broker writes to
 
 TEMPLATE = """\

@@ -83,8 +83,10 @@ class Publisher:
         """Republish the messages of devices that have not replied, until cancelled."""
         while not self._is_builtin:
             await asyncio.sleep(RETRY_CHECK_INTERVAL)
-            state, now = self._writer.state, self._writer.clock()
-            names, liveness = state.ledger.names, state.device_liveness_data
+            state = self._writer.state
+            now = self._writer.clock()
+            names = state.ledger.names
+            liveness = state.device_liveness_data
             for node in self._replies.overdue_devices(names, liveness, now):
                 self._writer.queue.queue_reconnected_device(node)
 
@@ -93,7 +95,8 @@ class Publisher:
         due = self._writer.queue.take_publish_batch()
         for batch in due.split(NODES_PER_BATCH):
             async with self._writer.committed_state() as state:
-                fleet, now = FleetName(state.ledger.fleet), self._writer.clock()
+                fleet = FleetName(state.ledger.fleet)
+                now = self._writer.clock()
                 self._invalidate(fleet, batch)
                 desired = desired_retained_messages(state, batch, now)
                 if batch.is_fleet_due:
@@ -136,7 +139,8 @@ class Publisher:
         nodes = due.nodes if home_assistant.was_ever_enabled(state.ledger) else ()
         ledger = state.ledger
         for name in nodes:
-            now, metrics = self._writer.clock(), self._writer.history.latest(name)
+            now = self._writer.clock()
+            metrics = self._writer.history.latest(name)
             if node := devices.device_status(ledger, state.device_liveness_data, name, now):
                 yield from home_assistant.retained_messages(ledger, node, metrics, __version__)
 

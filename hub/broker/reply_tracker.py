@@ -40,7 +40,8 @@ class DeviceReplyTracker(Struct):
                 del self.sent_at[node]
                 self.retries.pop(node, None)
             elif now - sent_at >= REPLY_TIMEOUTS[count]:
-                self.sent_at[node], self.retries[node] = now, count + 1
+                self.sent_at[node] = now
+                self.retries[node] = count + 1
                 to_retry.append(node)
         return tuple(to_retry)
 
@@ -50,7 +51,8 @@ def _is_settled(device: str, signals: LivenessData, asked_at: float) -> bool:
 
     A retained MQTT message may be old, so it does not count as a reply.
     """
-    latest, presence = signals.reports.get(device), signals.presence.get(device)
+    latest = signals.reports.get(device)
+    presence = signals.presence.get(device)
     if presence is None:
         return not device
     has_replied = latest is not None and min(latest.received_at, presence.at) >= asked_at

@@ -24,7 +24,8 @@ REMOTE_CALL_IDLE_TIMEOUT = 90.0
 RECONNECT_GRACE_SECONDS = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
 OUTGOING_QUEUE_MAX = 64
-HTTP_NOT_FOUND, HTTP_UNAVAILABLE = 404, 503
+HTTP_NOT_FOUND = 404
+HTTP_UNAVAILABLE = 503
 
 
 @dataclass(slots=True, kw_only=True)

@@ -71,7 +71,8 @@ async def serve_with_tls(
 
     ``report`` receives the reason why the port cannot be opened, and "" once it is open.
     """
-    context, logged = _context(), ""
+    context = _context()
+    logged = ""
     while problem := _try_load(context, settings.state):
         if problem != logged:
             log(f"{problem}; the shared dashboard is off until it has a certificate")

@@ -100,7 +100,8 @@ class SharedDashboardApp:
 
     def _find(self, secret: str) -> ShareLink | None:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
-        now, ledger = self._writer.clock(), self._writer.state.ledger
+        now = self._writer.clock()
+        ledger = self._writer.state.ledger
         return links.find_share_link(links.valid_share_links(stored, ledger, now), secret)
 
 

@@ -95,7 +95,8 @@ class LiveUpdates:
 
         The stream also ends when the viewer is no longer authorised.
         """
-        key, sent = (path, query), 0
+        key = (path, query)
+        sent = 0
         view = self._views.setdefault(key, LivePage())
         view.subscribers += 1
         try:

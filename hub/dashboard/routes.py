@@ -28,7 +28,8 @@ from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
 from hub.intake.work_queue import ChangeNotifier
 
-HTML_MEDIA_TYPE, SSE_MEDIA_TYPE = "text/html", "text/event-stream"
+HTML_MEDIA_TYPE = "text/html"
+SSE_MEDIA_TYPE = "text/event-stream"
 STATIC_FOLDER = Path(__file__).parent / "static"
 PAGE_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
 QUERY_MAX_CHARS = 1024
@@ -107,7 +108,8 @@ class Dashboard:
 
     def routes(self, guard: AuthDecorator) -> list[Route]:
         """Return the dashboard's routes, with each page wrapped in the access check ``guard``."""
-        page, live = guard(self.page), guard(self.stream_live_updates)
+        page = guard(self.page)
+        live = guard(self.stream_live_updates)
         return [
             Route("/", page),
             *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
@@ -149,9 +151,11 @@ class Dashboard:
         return Response(static.body, media_type=static.media_type, headers=headers)
 
     async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
-        snapshot, key = await self._snapshots.get(), (path, query)
+        snapshot = await self._snapshots.get()
+        key = (path, query)
         if snapshot is not self._pages_snapshot or len(self._pages) >= CACHED_PAGES_MAX:
-            self._pages, self._pages_snapshot = {}, snapshot
+            self._pages = {}
+            self._pages_snapshot = snapshot
         if key not in self._pages:
             self._pages[key] = self._render(path, query, snapshot, self._clock())
         return self._pages[key]

@@ -33,7 +33,8 @@ class DashboardService:
         """Serve the dashboard to guests with a share link, if configured, until cancelled."""
         if not settings.dashboard:
             return
-        rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
+        rate_limits = RateLimiter(rate=RATE_LIMIT)
+        clock = asyncio.get_running_loop().time
         guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
         counters = self._writer.backlog.counters
         async with asyncio.TaskGroup() as tasks:

@@ -265,7 +265,8 @@ def _partitions(site: _Site, connected: Mapping[str, DeviceStatus]) -> list[set[
 
 
 def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[str]:
-    part, frontier = {first}, [first]
+    part = {first}
+    frontier = [first]
     while frontier:
         device = frontier.pop()
         adjacent = {e for e in among - part if frozenset({device, e}) not in broken}

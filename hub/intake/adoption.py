@@ -63,7 +63,8 @@ class AttachHubResult(Struct, frozen=True, kw_only=True):
     @property
     def meta(self) -> dict[str, str]:
         """Return the database metadata to store on adoption; it erases the one-time code."""
-        fleet, anchor = self.ledger.fleet, self.ledger.anchor
+        fleet = self.ledger.fleet
+        anchor = self.ledger.anchor
         return {FLEET_NAME_META_KEY: fleet, TRUST_ANCHOR_META_KEY: anchor, META_ADOPTION_CODE: ""}
 
 

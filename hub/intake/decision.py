@@ -97,14 +97,16 @@ def compute_scheduling_decision(
         return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
     snapshot = _snapshot(state, now, exported)
     specs = state.rollout_specs
-    records, states = state.rollout_records, {}
+    records = state.rollout_records
+    states = {}
     targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.liveness_known_at(state.ledger, state.device_liveness_data)
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
         fleet = units.take_fleet_snapshot(inputs, known_at)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
-        records, before = manager.to_rollout_records(states), targets
+        records = manager.to_rollout_records(states)
+        before = targets
         targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
         if targets == before:
             break
@@ -183,7 +185,8 @@ def apply_scheduling_decision(
     state.former_slots = decision.former_slots
     state.left_behind = decision.left_behind
     state.is_handing_over = decision.plan.is_handing_over
-    before, after = state.upgrade_plan.progress, decision.upgrade.progress
+    before = state.upgrade_plan.progress
+    after = decision.upgrade.progress
     # A witness keeps its report, or each new one would be sent to all waiting devices.
     is_same = (before.version, before.reason) == (after.version, after.reason)
     kept = state.upgrade_proofs if is_same else {}
@@ -271,7 +274,8 @@ def _schedule(
     state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule, now: float
 ) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
     """Choose a device for every replica; also return the current and desired state to compare."""
-    ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
+    ledger = state.ledger
+    targets = targets.with_replica_counts(snapshot.sizes)
     lapsed = find_lapsed_revisions(targets.deployments, ledger, state.cache.history, now)
     placed, views = _place(state, snapshot, targets, lapsed)
     drain_input = _drain_input(state, snapshot, targets, lapsed)

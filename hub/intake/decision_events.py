@@ -86,11 +86,13 @@ def signed_document_events(signed: Sequence[Document]) -> Iterator[PendingEvent]
     sites = [each.site for each in signed if isinstance(each, Plan)]
     if nodes:
         parts = EventFields(node=nodes[0]) if len(nodes) == 1 else EventFields()
-        subject, text = join_truncated(nodes, MAX_LISTED_NAMES), "signed a new assignment"
+        subject = join_truncated(nodes, MAX_LISTED_NAMES)
+        text = "signed a new assignment"
         yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
-        subject, text = join_truncated(sites, MAX_LISTED_NAMES), "signed the site's failover plan"
+        subject = join_truncated(sites, MAX_LISTED_NAMES)
+        text = "signed the site's failover plan"
         yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 

@@ -281,7 +281,8 @@ class MessageHandler(Struct, kw_only=True):
     @staticmethod
     def _is_waited_for(state: HubState, device: str) -> bool:
         """Return whether scheduling or a rollout was waiting for this device to come back."""
-        rollouts, assigned = state.rollout_states, state.assignments.get(device)
+        rollouts = state.rollout_states
+        assigned = state.assignments.get(device)
         return (
             bool(state.placement.unplaced)
             or _is_upgrading(state, device)
@@ -318,7 +319,8 @@ class MessageHandler(Struct, kw_only=True):
         self, state: HubState, report: Report, newest: Report, now: float
     ) -> MessageEffects:
         """Ask a device with a restored disk to raise its boot counter, so its reports are valid."""
-        device, node = report.device, report.node
+        device = report.device
+        node = report.node
         restored = f"{node}'s disk was restored from an older image"
         if state.recovery.boot_counters.get(device) != newest.boot:
             state.recovery.boot_counters[device] = newest.boot

@@ -59,7 +59,8 @@ def _rollout_problem(state: HubState, newest: Deployment, release: Deployment) -
 
 def _version_problem(state: HubState, release: Deployment) -> str:
     """Return the devices that would lose a replica because they cannot read a release, or ""."""
-    places, needed = state.placement.places, schemas.required_schema(release)[0]
+    places = state.placement.places
+    needed = schemas.required_schema(release)[0]
     nodes = {node for slot, node in places.items() if deployment_of(slot) == release.name}
     reports = (state.reports.get(state.ledger.names.get(node, "")) for node in sorted(nodes))
     old = join_truncated(
@@ -76,13 +77,15 @@ def _image_problem(
     Two repositories of a registry may have the same image, as staging and production do. The hub
     cannot ask a registry, so it leaves that case to the devices (`edge.image_keys`).
     """
-    image, history = workload.image, state.cache.history
+    image = workload.image
+    history = state.cache.history
     if any((e.name, e.image) == (workload.name, image) for e in _kept_workloads(history, [name])):
         return ""
     stored = [e for e in image.platforms if image.on_hub and not platforms.lacks_image_id(e)]
     if not all(has_image(each.image_id, access.upload_scope(key)) for each in stored):
         return f"{key.title} has not uploaded the image of {workload.name}"
-    own, foreign = _digests(stored), set[str]()
+    own = _digests(stored)
+    foreign = set[str]()
     for other in _kept_workloads(history, history.by_deployment):
         for each in (e for e in other.images if e.on_hub or image.on_hub):
             is_own = each.reference == image.reference

@@ -95,7 +95,8 @@ class WorkQueue(Struct):
 
     def deliver_broker_check_results(self, results: BrokerChecks) -> None:
         """Deliver the results of the broker checks to all waiting requests."""
-        waiting, self.check_waiters = self.check_waiters, []
+        waiting = self.check_waiters
+        self.check_waiters = []
         self.broker_check_due.clear()
         for waiter in waiting:
             if not waiter.done():
@@ -109,7 +110,9 @@ class WorkQueue(Struct):
             connected=frozenset(self.connected),
             is_fleet_due=self.is_fleet_due,
         )
-        self.nodes, self.stale, self.connected = set(), set(), set()
+        self.nodes = set()
+        self.stale = set()
+        self.connected = set()
         self.is_fleet_due = False
         self.publish_due.clear()
         return due

@@ -110,7 +110,8 @@ class StateWriter:
         """Load the hub's state from the database, unless it was ``preloaded`` in standby."""
         if preloaded is not None:
             self._meta = await self.database.meta()
-            self.state, self._is_stale = preloaded, False
+            self.state = preloaded
+            self._is_stale = False
         async with self._writing():
             pass
         for stream in self.state.damaged:
@@ -294,7 +295,8 @@ class StateWriter:
             try:
                 yield
             except BaseException as error:
-                self._is_stale, self._pending_events = True, []
+                self._is_stale = True
+                self._pending_events = []
                 if isinstance(error, StoreError):
                     self._failed = self.clock(), str(error)
                 raise
@@ -316,7 +318,8 @@ class StateWriter:
         self.state.recovery = before.recovery
         self.state.heartbeats = before.heartbeats
         self._meta = dict(stored.meta)
-        self._is_stale, self._reload_time = False, self.clock() - started
+        self._is_stale = False
+        self._reload_time = self.clock() - started
         # Rollout states are only rebuilt by the next decision.
         self.queue.decision_due.set()
 
@@ -392,7 +395,8 @@ class StateWriter:
             released = secret_rotation.newly_released(self.state.rotations, decided.rotations)
             self.queue.publish(*released)
             self.changes.notify()
-        proofs, progress = self.state.upgrade_proofs, self.state.upgrade_plan.progress
+        proofs = self.state.upgrade_proofs
+        progress = self.state.upgrade_plan.progress
         witnesses = self.state.upgrade_plan.witnesses
         decision.apply_scheduling_decision(self.state, decided, signed)
         for node, witness in decided.upgrade.witnesses.items():
@@ -402,7 +406,8 @@ class StateWriter:
             self.changes.notify()
         if evidence != self.state.evidence:
             self.queue.publish(*manager.nodes_on_wrong_revision(decided.rollout_states.values()))
-            ledger, changed = self.state.ledger, decided.new_evidence
+            ledger = self.state.ledger
+            changed = decided.new_evidence
             self.queue.publish(*health_reports.possible_standby_nodes(ledger, changed))
         return signed
 

@@ -77,7 +77,8 @@ BROKER_SERVER_OBJECT: JsonObject = {
 
 
 def _channel(name: str) -> JsonObject:
-    build, channel = getattr(topics, name), CHANNELS[name]
+    build = getattr(topics, name)
+    channel = CHANNELS[name]
     names = tuple(inspect.signature(build).parameters)
     retention = "retained" if channel.is_retained else "not retained"
     direction = f"From {channel.sender} to {' and '.join(channel.receivers)}"

@@ -25,7 +25,10 @@ from hub.integrations import home_assistant
 from netmesh import wire
 from netmesh.wire import DatagramHeader
 
-EXAMPLE_FLEET, EXAMPLE_SITE, EXAMPLE_NODE, EXAMPLE_DEVICE_ID = "shop", "berlin", "till-7", "d-7"
+EXAMPLE_FLEET = "shop"
+EXAMPLE_SITE = "berlin"
+EXAMPLE_NODE = "till-7"
+EXAMPLE_DEVICE_ID = "d-7"
 EXAMPLE_VERSION = "0.2.0"
 EXAMPLE_TIME = 1_767_225_600.0
 """The Unix time used in the examples: 1 January 2026."""
@@ -69,9 +72,13 @@ def example_messages() -> Mapping[str, bytes]:
 
 
 def _signed() -> Mapping[str, bytes]:
-    fleet, node, device, at = EXAMPLE_FLEET, EXAMPLE_NODE, EXAMPLE_DEVICE_ID, EXAMPLE_TIME
+    fleet = EXAMPLE_FLEET
+    node = EXAMPLE_NODE
+    device = EXAMPLE_DEVICE_ID
+    at = EXAMPLE_TIME
     hub = HubSite(key=EXAMPLE_KEY, url="https://hub:8443", broker="mqtts://hub:8883")
-    root, box = KeySet(keys=(EXAMPLE_KEY,)), sealing.to_text(bytes(48))
+    root = KeySet(keys=(EXAMPLE_KEY,))
+    box = sealing.to_text(bytes(48))
     replicas = (EXAMPLE_REPLICA,)
     bundled: Mapping[str, Document] = {
         "trust": documents.Trust(
@@ -119,6 +126,7 @@ def _plain() -> Mapping[str, bytes]:
 
 
 def _envelope(document: Document) -> bytes:
-    kind, payload = documents.type_of(document), sealing.to_text(documents.encode(document))
+    kind = documents.type_of(document)
+    payload = sealing.to_text(documents.encode(document))
     signed = Envelope(payload_type=kind, payload=payload, signatures=(EXAMPLE_SIGNATURE,))
     return envelope.encode(signed)

@@ -75,7 +75,8 @@ def retained_messages(
     ``metric_keys`` are the metrics that the device reports; ``release`` is the hub's
     version.
     """
-    fleet, node = FleetName(ledger.fleet), device.name
+    fleet = FleetName(ledger.fleet)
+    node = device.name
     topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
     integrations = ledger.integrations.values()
     is_on = any(each.kind == INTEGRATION_KIND and each.is_on for each in integrations)

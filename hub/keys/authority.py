@@ -41,7 +41,8 @@ DISCONNECT_CERT_BACKDATING = DAY  # the broker's clock may be behind the hub's
 BROKER_TEST_CN_PREFIX = "probe."  # no device name has a dot
 BROKER_TEST_CERT_LIFETIME = 600.0  # seconds
 P256_PRIVATE_KEY_BYTES = 32  # of a private key of curve P-256
-CLIENT_AUTH_OID, SERVER_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
+CLIENT_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH
+SERVER_AUTH_OID = ExtendedKeyUsageOID.SERVER_AUTH
 
 PublicKey = ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
@@ -95,7 +96,8 @@ def create_ca_certificate(key_pem: bytes, fleet: str, now: float) -> bytes:
 
 def load_ca(certificate_pem: bytes, key_pem: bytes) -> CertificateAuthority:
     """Load the CA; raise `ConfigError` if certificate and key do not match."""
-    certificate, key = _certificate(certificate_pem), _p256(key_pem)
+    certificate = _certificate(certificate_pem)
+    key = _p256(key_pem)
     if certificate.public_key() != key.public_key():
         raise ConfigError("the CA certificate and key do not match; restore both from one backup")
     return CertificateAuthority(certificate=certificate, key=key)
@@ -191,7 +193,8 @@ def identify_certificate_holder(der: bytes, cas: Iterable[bytes]) -> tuple[str, 
     """
     try:
         parsed = x509.load_der_x509_certificate(der)
-        key, name = parsed.public_key(), _read_common_name(parsed)
+        key = parsed.public_key()
+        name = _read_common_name(parsed)
     except (ConfigError, ValueError, UnsupportedAlgorithm):
         return None
     if not isinstance(key, ed25519.Ed25519PublicKey):
@@ -212,7 +215,8 @@ def _leaf(
     validity: Validity,
     use: x509.ObjectIdentifier,
 ) -> x509.CertificateBuilder:
-    subject, issuer = _common_name(cn), ca.certificate.subject
+    subject = _common_name(cn)
+    issuer = ca.certificate.subject
     constraints = x509.BasicConstraints(ca=False, path_length=None)
     return (
         _builder(subject, issuer, key, validity)

@@ -26,8 +26,12 @@ from hub.keys.authority import CertificateAuthority
 from hub.keys.enrolment import IssuedCertificate
 from hub.settings import format_edge_hub_command
 
-HUB_KEY_FILE, CA_KEY_FILE, CA_CERT_FILE = "hub.key", "ca.key", "ca.pem"
-SERVER_KEY_FILE, SERVER_CERT_FILE, SERVER_HOSTS_FILE = "server.key", "server.pem", "server.hosts"
+HUB_KEY_FILE = "hub.key"
+CA_KEY_FILE = "ca.key"
+CA_CERT_FILE = "ca.pem"
+SERVER_KEY_FILE = "server.key"
+SERVER_CERT_FILE = "server.pem"
+SERVER_HOSTS_FILE = "server.hosts"
 IDENTITY_FILES = (
     CA_KEY_FILE,
     CA_CERT_FILE,
@@ -73,7 +77,8 @@ def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
     """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
     if hub_identity_exists(folder):
         raise ConfigError(f"{folder} already contains a hub; move the folder aside to start over")
-    ca_key, server_key = authority.generate_key(), authority.generate_key()
+    ca_key = authority.generate_key()
+    server_key = authority.generate_key()
     ca_pem = authority.create_ca_certificate(ca_key, "hub", now)
     ca = authority.load_ca(ca_pem, ca_key)
     for name, content in (

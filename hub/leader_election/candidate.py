@@ -63,7 +63,8 @@ class LeaderContext:
         keys = (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)
         meta = {key: writer.get_db_metadata(key) for key in keys}
         while True:
-            before, writer.hubs = writer.hubs, roles.hub_rows(self.heartbeat.hubs, meta)
+            before = writer.hubs
+            writer.hubs = roles.hub_rows(self.heartbeat.hubs, meta)
             for address, text in roles.role_changes(before, writer.hubs):
                 writer.emit_event("leadership", address, text)
             await self.heartbeat.wait_for_next_heartbeat()
@@ -106,7 +107,8 @@ class LeaderCandidate:
 
     async def _run_session(self) -> bool:
         """Run as follower, then as leader, for the lifetime of one database connection."""
-        postgres, api = connect.connect_postgres(self.config), self.config.api_address
+        postgres = connect.connect_postgres(self.config)
+        api = self.config.api_address
         with closing(Database(postgres)) as store:
             follower = FollowerStateLoader(store, self._check(store))
             host = _own_address(api.host, postgres.local_socket_address)
@@ -133,12 +135,14 @@ class LeaderCandidate:
 
     async def _follow(self, follower: FollowerStateLoader, heartbeat: HubHeartbeat) -> bool:
         """Keep the state in sync until this hub gets the leader lock; return False if stopped."""
-        read_at, collector = -FOLLOWER_SYNC_INTERVAL, GarbageCollector(self._blobs)
+        read_at = -FOLLOWER_SYNC_INTERVAL
+        collector = GarbageCollector(self._blobs)
         while not heartbeat.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= FOLLOWER_SYNC_INTERVAL:
                 state = await asyncio.to_thread(follower.sync)
                 self.check(state, time.time())
-                read_at, heartbeat.is_eligible = time.monotonic(), True
+                read_at = time.monotonic()
+                heartbeat.is_eligible = True
                 if read_at - collector.collected_at >= COLLECTION_INTERVAL:
                     await collector.collect(state, self.log)
                 continue
@@ -193,7 +197,8 @@ class LeaderCandidate:
 
 def verify_database_belongs_to_hub(store: Database, config: Settings) -> str:
     """Return the hub's key; raise `StoreError` if the database is another hub's."""
-    key, meta = identity.load(config.state).key.public, store.meta()
+    key = identity.load(config.state).key.public
+    meta = store.meta()
     if restored_keys := meta.get(adoption.META_RESTORED_KEYS):  # they may be installed already
         is_installed = hubkeys.parse_hub_keys(restored_keys).public == key
         meta |= {connect.OWNER_META_KEY: key} if is_installed else {}

@@ -48,7 +48,8 @@ class LeaderProxy:
         while True:
             await self._heartbeat.wait_for_next_heartbeat()
             leader = roles.find_leader(self._heartbeat.hubs)
-            before, self._leader = self._leader, leader.address if leader else ""
+            before = self._leader
+            self._leader = leader.address if leader else ""
             for stream in tuple(self._open) if before != self._leader else ():
                 stream.transport.abort()
 
@@ -92,7 +93,8 @@ class LeaderProxy:
         # The leader may be our own previous process, whose database session lingers.
         if not self._leader or (self.is_accepting and self._leader == self._address):
             return None
-        leader, upstream = settings.parse_host_port(self._leader, settings.API_PORT), None
+        leader = settings.parse_host_port(self._leader, settings.API_PORT)
+        upstream = None
         with suppress(OSError):
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 upstream = await asyncio.open_connection(

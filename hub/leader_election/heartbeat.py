@@ -45,7 +45,8 @@ class HubHeartbeat:
 
     async def run(self) -> None:
         """Run until cancelled; raise `StoreAway` when the connection is lost."""
-        loop, stop = asyncio.get_running_loop(), threading.Event()
+        loop = asyncio.get_running_loop()
+        stop = threading.Event()
         polling = loop.run_in_executor(None, self._poll, loop, stop)
         try:
             while not polling.done():
@@ -62,7 +63,8 @@ class HubHeartbeat:
         watchdog = roles.LeaderWatchdog()
         while not stop.is_set():
             hubs = self._server.hub_sessions()
-            leader, now = roles.find_leader(hubs), time.monotonic()
+            leader = roles.find_leader(hubs)
+            now = time.monotonic()
             if self.is_eligible and not self.has_lock:
                 if leader is None and self._server.try_acquire_leader_lock():
                     self.has_lock, hubs = True, self._server.hub_sessions()
@@ -75,6 +77,7 @@ class HubHeartbeat:
             stop.wait(LEADER_HEARTBEAT_INTERVAL if self.has_lock else FOLLOWER_HEARTBEAT_INTERVAL)
 
     def _publish(self, hubs: tuple[HubDbSession, ...]) -> None:
-        self.hubs, self._loop_alive_at = hubs, time.monotonic()
+        self.hubs = hubs
+        self._loop_alive_at = time.monotonic()
         self._next.set()
         self._next = asyncio.Event()

@@ -34,7 +34,8 @@ class LeaderWatchdog(Struct):
     def is_hung(self, leader: HubDbSession | None, now: float) -> bool:
         """Record the leader's latest heartbeat; return whether the leader counts as hung."""
         if leader != self._leader or now - self._polled_at > MAX_SECONDS_BETWEEN_POLLS:
-            self._leader, self._since = leader, now
+            self._leader = leader
+            self._since = now
         self._polled_at = now
         return bool(leader and leader.last_seen) and now - self._since >= HUNG_LEADER_TIMEOUT
 

@@ -218,7 +218,8 @@ def _revert_causeless_moves(
         holder = _holder(owners, slot, nodes)
         if desired.places.get(slot) == holder or slot in desired.refills:
             continue
-        place, node = nodes[holder], current.statuses.get(holder)
+        place = nodes[holder]
+        node = current.statuses.get(holder)
         if slot in current.handed_over or not _may_leave(desired, slot, place, node):
             places[slot] = holder
     return _colocated(desired, previous, owners, places)

@@ -61,7 +61,8 @@ def _has(last: Assignment | None, place: ReplicaPlace) -> bool:
 def _eviction_cause(ledger: Ledger, node: NodeName, workload: Workload) -> str:
     """Return why a replica had to leave a device; "" if only its revision changed."""
     device = ledger.names.get(node, "")
-    info, node_document = ledger.word_on(device), ledger.nodes.get(device)
+    info = ledger.word_on(device)
+    node_document = ledger.nodes.get(device)
     if info is None or ledger.is_revoked(device):
         return f"{node} is revoked"
     if node_document is not None and node_document.scheduling == "drained":

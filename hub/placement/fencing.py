@@ -36,7 +36,8 @@ class FencingInput(Struct, frozen=True, kw_only=True):
 def fencing_wait_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
     """Return why an at-most-once replica may not move to another device yet, or "" if it may."""
     statuses = inputs.statuses
-    holder, successor = statuses.get(before), statuses.get(after)
+    holder = statuses.get(before)
+    successor = statuses.get(after)
     if holder is not None and not _has_released(inputs, slot, holder):
         return f"waits until {before} confirms that the replica stopped"
     for status in statuses.values():
@@ -63,7 +64,8 @@ def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
 
 
 def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
-    voters, plan = inputs.voters.get(site), inputs.plans.get(site)
+    voters = inputs.voters.get(site)
+    plan = inputs.plans.get(site)
     if voters is None or plan is None:
         return ""  # nothing strict runs at a site without voters
     members = (each for each in inputs.statuses.values() if each.device in voters.voters)

@@ -73,7 +73,8 @@ def choose_site_gateways(
         if gateway_a is None or gateway_b is None:
             continue
         port = ports.get((site_a, site_b)) or free.pop()
-        outbound, inbound = calls.get((site_a, site_b), ()), calls.get((site_b, site_a), ())
+        outbound = calls.get((site_a, site_b), ())
+        inbound = calls.get((site_b, site_a), ())
         for site, remote_site, local, remote, called, allowed in (
             (site_a, site_b, gateway_a, gateway_b, outbound, inbound),
             (site_b, site_a, gateway_b, gateway_a, inbound, outbound),

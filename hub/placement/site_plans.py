@@ -259,7 +259,8 @@ def _fit_plan(
     network: SiteNetwork,
 ) -> tuple[Plan, str]:
     """Return a site's failover plan, cut to the document size limit, and what was omitted."""
-    listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
+    listed = _listed_members(members)
+    slots = sorted(movable, key=_is_droppable)
     included = slots[:MAX_REPLICAS_PER_PLAN]
     since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
     is_supported = all(each.schema >= since for each in members)

@@ -34,7 +34,8 @@ def find_new_failovers(
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
         for replica in reported_failovers(ledger, owners, report, targets):
-            slot, rank = Slot(replica.slot), (replica.term, report.device)
+            slot = Slot(replica.slot)
+            rank = (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}

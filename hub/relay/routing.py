@@ -14,7 +14,10 @@ from msgspec import Struct, field
 Address = tuple[str, int]
 WIREGUARD_MAC1_LABEL = b"mac1----"
 WIREGUARD_MAC_BYTES = 16
-INITIATION, RESPONSE, COOKIE, TRANSPORT = 1, 2, 3, 4
+INITIATION = 1
+RESPONSE = 2
+COOKIE = 3
+TRANSPORT = 4
 HANDSHAKE_SIZES = {INITIATION: 148, RESPONSE: 92}
 """The size in bytes of each WireGuard handshake message, including the two MACs at its end."""
 FIRST_SESSION_INDEX_SLICE, SECOND_SESSION_INDEX_SLICE = slice(4, 8), slice(8, 12)
@@ -64,7 +67,8 @@ class PortRouter(Struct, kw_only=True):
         """Check whether both gateways still send traffic; return whether `is_active` changed."""
         before = self.is_active
         if len(self._recent_senders) == len(self.keys):
-            self.is_active, self._idle_checks = True, 0
+            self.is_active = True
+            self._idle_checks = 0
             self._recent_senders.clear()
         else:
             self._idle_checks += 1

@@ -91,7 +91,8 @@ def _forward(sock: socket.socket, router: PortRouter) -> None:
 
 async def main() -> None:
     """Apply the port tables from stdin until it closes."""
-    relay, reader = UdpRelay(), asyncio.StreamReader(limit=MAX_PORT_TABLE_BYTES)
+    relay = UdpRelay()
+    reader = asyncio.StreamReader(limit=MAX_PORT_TABLE_BYTES)
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     async with asyncio.TaskGroup() as group:

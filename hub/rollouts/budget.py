@@ -80,8 +80,10 @@ def select_replicas_to_update(
     inputs: RolloutInput, candidates: Iterable[RolloutReplica]
 ) -> UpdateSelection:
     """Select the candidate replicas that the disruption budget allows to update now."""
-    scope, memory = inputs.scope, inputs.memory
-    is_over, blocked = memory.verdict == "done", scope.blocked_replica_ids
+    scope = inputs.scope
+    memory = inputs.memory
+    is_over = memory.verdict == "done"
+    blocked = scope.blocked_replica_ids
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
@@ -113,7 +115,8 @@ def select_replicas_to_roll_back(
     inputs: RolloutInput, candidates: Sequence[RolloutReplica]
 ) -> UpdateSelection:
     """Select the replicas to roll back now; unhealthy ones roll back at once."""
-    scope, memory = inputs.scope, inputs.memory
+    scope = inputs.scope
+    memory = inputs.memory
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
@@ -150,7 +153,8 @@ def maintenance_window_state(rollout: Rollout, now: float) -> MaintenanceWindowS
     window = rollout.window
     if window is None or windows.malformed(window):
         return MaintenanceWindowState(window=window, now=now)
-    began_at, opens_at = windows.began_at(window, now), windows.opens_next(window, now)
+    began_at = windows.began_at(window, now)
+    opens_at = windows.opens_next(window, now)
     return MaintenanceWindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
 
 
@@ -168,7 +172,8 @@ def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
     """Return the replicas that fit in the disruption budget, taking earlier waves first."""
-    rollout, scope = inputs.rollout, inputs.scope
+    rollout = inputs.rollout
+    scope = inputs.scope
     # With a budget of zero, the new replica starts beside the old one.
     free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
     unavailable = {unit.slot for unit in usage.counted}

@@ -28,7 +28,8 @@ def refill_waves(
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the moves that give each unfinished wave enough devices to pass."""
-    after, down = dict(places), _reported_down(fleet)
+    after = dict(places)
+    down = _reported_down(fleet)
     for name in targets.previous:
         newest = targets.deployments[name]
         if (rollout := newest.rollout) is None:
@@ -47,7 +48,8 @@ def refill_waves(
                 if missing > 0 and (group := next(groups, None)):
                     own |= group
                     after |= group
-                    waves[node], missing = wave, missing - 1
+                    waves[node] = wave
+                    missing = missing - 1
     return {slot: node for slot, node in after.items() if node != places[slot]}
 
 
@@ -79,7 +81,8 @@ def _movable(
     places: Mapping[Slot, NodeName],
 ) -> Iterator[dict[Slot, NodeName]]:
     """Yield each replica that may move to a device, with those that are co-located with it."""
-    load, device = Load(), fleet.statuses[view.name]
+    load = Load()
+    device = fleet.statuses[view.name]
     for slot, node in places.items():
         if node == view.name and (spec := targets.spec_for_replica(slot)):
             load.add(slot, spec[1])
@@ -88,7 +91,8 @@ def _movable(
         spec = moves.find_replica_spec(targets.deployments, slot)
         if spec is None or "@" in slot or fleet.statuses[places[slot]].site != view.site:
             continue
-        newest, assigned = spec[0], fleet.previous_places.get(slot, {}).values()
+        newest = spec[0]
+        assigned = fleet.previous_places.get(slot, {}).values()
         # A bundle's move ignores the window, and a device that still lists a replica may be dead.
         has_window = newest.rollout is not None and newest.rollout.window is not None
         if not device.is_reporting and (has_window or newest.name in map(deployment_of, reported)):

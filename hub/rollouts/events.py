@@ -37,7 +37,8 @@ def blocked_rollout_events(
 
 
 def _blocked_text(rollout: RolloutState, names: str) -> str:
-    name, revision = rollout.scope.deployment, f"revision {rollout.scope.version}"
+    name = rollout.scope.deployment
+    revision = f"revision {rollout.scope.version}"
     if rollout.step.memory.is_rollback:
         problem = f"{revision} stays on {names}: no valid health report shows that it failed"
         return f"{problem}; `edgectl rollout abort {name}` rolls it back"
@@ -54,13 +55,15 @@ def _changes(rollout: RolloutState, before: RolloutProgress) -> Iterator[str]:
 
 
 def _wave_text(rollout: RolloutState) -> str:
-    wave, waves = rollout.step.memory.wave + 1, len(rollout.spec.rollout.waves)
+    wave = rollout.step.memory.wave + 1
+    waves = len(rollout.spec.rollout.waves)
     return f"revision {rollout.scope.version}: wave {wave} of {waves} started"
 
 
 def _phase_text(rollout: RolloutState, before: RolloutProgress) -> str:
     """Describe the phase that a rollout has entered."""
-    memory, scope = rollout.step.memory, rollout.scope
+    memory = rollout.step.memory
+    scope = rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
     texts = {
         "rolling": "resumed" if before.phase != "waiting" else "started in its rollout window",

@@ -68,7 +68,8 @@ def _add_failure(
     analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutReplica
 ) -> FailureAnalysis:
     """Decide whether the new revision caused a replica's failure, and update the analysis."""
-    memory, scope = analysis.memory, inputs.scope
+    memory = analysis.memory
+    scope = inputs.scope
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
         return replace(analysis, memory=replace(memory, harmless=harmless))
@@ -101,7 +102,8 @@ def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -
 def _refresh_memory(scope: RolloutScope, memory: RolloutProgress) -> RolloutProgress:
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
-    unseen, failing = set(memory.unseen), set(memory.failing)
+    unseen = set(memory.unseen)
+    failing = set(memory.failing)
     healthy = {u.slot for u in units.values() if u.proved or _is_healthy_on_old(scope, u)}
     unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(scope, units[slot])}
     finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}

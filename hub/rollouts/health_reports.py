@@ -153,7 +153,8 @@ def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> lis
     plan = sources.ledger.plans.get(status.site)
     if plan is None or status.latest is None or not sources.rollouts:
         return []
-    report, names = status.latest.report, set[str]()
+    report = status.latest.report
+    names = set[str]()
     # A device drops the reports about a deployment that it has not received yet.
     held = {each.stream for each in report.held}
     running = {(each.deployment, each.version) for each in report.replicas}
@@ -193,8 +194,10 @@ def possible_standby_nodes(ledger: Ledger, deployments: Container[str]) -> Itera
 def _select(
     sources: HealthReportSources, state: RolloutState, before: RolloutHealthReports | None
 ) -> RolloutHealthReports:
-    scope, memory = state.scope, state.step.memory
-    rollout, name = state.spec.rollout, scope.deployment
+    scope = state.scope
+    memory = state.step.memory
+    rollout = state.spec.rollout
+    name = scope.deployment
     if before is None or before.version != scope.version:
         before = RolloutHealthReports(version=scope.version)
     waves = {
@@ -220,7 +223,8 @@ def _blocked_devices(
     An operator must run `edgectl rollout promote` or `abort` for them. A report is not valid if its
     author was revoked, or if the device's edge-node is too old to parse it.
     """
-    scope, memory = state.scope, state.step.memory
+    scope = state.scope
+    memory = state.step.memory
     if memory.is_rollback:
         supported = schemas.supported_schemas()
         informed = {n for n in supported if any(devices.filter_readable(selected.bad, n))}
@@ -259,7 +263,8 @@ def _is_wave_justified(
 
 def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: int) -> bool:
     results = [Seen(node=each.node, proved=True) for each in proofs]
-    name, rollout = state.scope.deployment, state.spec.rollout
+    name = state.scope.deployment
+    rollout = state.spec.rollout
     return evidence.is_enough(name, rollout, wave, results)
 
 
@@ -288,7 +293,8 @@ def _wave_proofs(
     There may be too few if an operator started the wave with `edgectl rollout promote`.
     """
     selected = _still_valid(sources, before)
-    name, rollout = state.scope.deployment, state.spec.rollout
+    name = state.scope.deployment
+    rollout = state.spec.rollout
     for schema in schemas.supported_schemas():
         readable = tuple(devices.filter_readable(selected, schema))
         if _is_enough(state, readable, wave):
@@ -353,12 +359,14 @@ def _needed_proofs(
     """Return the health reports that a device needs for a pending update or rollback."""
     if assignment is None:
         return ()
-    scope, selected = sources.rollouts[name].scope, sources.evidence[name]
+    scope = sources.rollouts[name].scope
+    selected = sources.evidence[name]
     report = status.latest.report if status.latest else None
     running = _slots_on_new_revision(report.replicas if report else (), scope)
     assigned = _slots_on_new_revision(assignment.replicas, scope)
     # Removing a slot of the new revision counts as a rollback too.
-    updates, rolls_back = bool(assigned - running), bool(running - assigned)
+    updates = bool(assigned - running)
+    rolls_back = bool(running - assigned)
     rolls_back |= assignment.ahead  # an earlier offline bundle may have updated the device
     wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
@@ -381,7 +389,8 @@ def _documents(
     Reports from the same device are sorted oldest first, or the receiver would reject the older one
     as a replay.
     """
-    ledger, cache = sources.ledger, sources.cache
+    ledger = sources.ledger
+    cache = sources.cache
     known = (each for each in proofs if each.device in ledger.members)
     reports = {(e.device, e.report.counter, e.report.digest): e.report for e in known}
     signer_ids = dict.fromkeys(device for device, _, _ in sorted(reports))

@@ -100,7 +100,8 @@ def deployments_to_schedule(
     deployments: Mapping[str, Deployment], specs: Mapping[str, RolloutSpec], records: RolloutRecords
 ) -> DeploymentsToSchedule:
     """Return the deployment revisions to schedule, given each rollout's stored progress."""
-    followed, before = dict(deployments), {}
+    followed = dict(deployments)
+    before = {}
     for name, spec in specs.items():
         memory = _memory(records, name, spec.newest.version)
         if spec.previous is None:

@@ -27,7 +27,8 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
     A paused rollout is never marked done. If it were, offline devices would update as soon as they
     came back.
     """
-    scope, memory = inputs.scope, inputs.memory
+    scope = inputs.scope
+    memory = inputs.memory
     wave = memory.wave if is_halted else _current_wave(inputs)
     proved = sum(unit.proved for unit in scope.units)
     has_moved = proved > memory.proved or wave > memory.wave
@@ -78,7 +79,9 @@ def update_progress_deadline(
 
 def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
     """Return the current wave's revoked devices, if the wave cannot pass without them."""
-    rollout, scope, wave = inputs.rollout, inputs.scope, inputs.memory.wave
+    rollout = inputs.rollout
+    scope = inputs.scope
+    wave = inputs.memory.wave
     if not scope.revoked or wave >= len(rollout.waves) - 1:
         return []
     named = set(rollout.waves[wave].nodes)
@@ -93,7 +96,8 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iter
     If offline replicas use up the disruption budget, the next update can only start when they time
     out, so that time is returned for them.
     """
-    scope, changing = inputs.scope, inputs.memory.changing
+    scope = inputs.scope
+    changing = inputs.memory.changing
     if any(scope.has_new_revision(unit) for unit in active):
         return changing.values()
     offline = (u.slot for u in scope.units if u.slot in changing and not u.online)
@@ -103,7 +107,8 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iter
 
 def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
-    rollout, scope = inputs.rollout, inputs.scope
+    rollout = inputs.rollout
+    scope = inputs.scope
     active = _active_units(inputs, windows)
     if not active:
         revoked = _revoked_wave_devices(inputs)
@@ -126,14 +131,16 @@ def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:
-    wave, version = inputs.memory.wave + 1, inputs.scope.version
+    wave = inputs.memory.wave + 1
+    version = inputs.scope.version
     advice = "deploy again to choose other devices, or promote to skip the wave"
     return f"no device in wave {wave} can run health checks on revision {version}; {advice}"
 
 
 def offline_pending_replicas(inputs: RolloutInput) -> list[RolloutReplica]:
     """Return the offline replicas in started waves that have not passed health checks."""
-    excused, wave = inputs.memory.ignored_replica_ids, inputs.memory.wave
+    excused = inputs.memory.ignored_replica_ids
+    wave = inputs.memory.wave
     started = (unit for unit in inputs.scope.units if unit.wave <= wave)
     return [unit for unit in started if not (unit.online or unit.proved or unit.slot in excused)]
 
@@ -158,9 +165,12 @@ def is_promotable(inputs: RolloutInput) -> bool:
 
 
 def _current_wave(inputs: RolloutInput) -> int:
-    rollout, scope, memory = inputs.rollout, inputs.scope, inputs.memory
+    rollout = inputs.rollout
+    scope = inputs.scope
+    memory = inputs.memory
     last = len(rollout.waves) - 1
-    wave, control = min(max(0, memory.wave), last), scope.control
+    wave = min(max(0, memory.wave), last)
+    control = scope.control
     if control is not None:
         wave = max(wave, min(control.wave, last))
     frontier = min((unit.wave for unit in _awaited(inputs, last)), default=last + 1)
@@ -178,7 +188,8 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
 
     A dependency or run-once job is awaited until it passes or fails, even if it failed before.
     """
-    ignored, blocked = inputs.memory.ignored_replica_ids, inputs.scope.blocked_replica_ids
+    ignored = inputs.memory.ignored_replica_ids
+    blocked = inputs.scope.blocked_replica_ids
     for unit in inputs.scope.units:
         is_ignored = unit.slot in ignored and (unit.bad or not unit.is_required)
         is_excused = is_ignored or unit.slot in blocked
@@ -198,7 +209,8 @@ def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
 
 def _active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:
     """Return the replicas that are being updated, or may start their update now."""
-    scope, awaited = inputs.scope, _awaited(inputs, inputs.memory.wave)
+    scope = inputs.scope
+    awaited = _awaited(inputs, inputs.memory.wave)
     return [u for u in awaited if scope.has_new_revision(u) or windows.get(u.slot) == inputs.now]
 
 

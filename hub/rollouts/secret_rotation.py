@@ -114,7 +114,8 @@ class _Device(Struct, frozen=True, kw_only=True):
 
 def advance_rotations(inputs: RotationInput, before: Mapping[str, Rotation]) -> dict[str, Rotation]:
     """Return the unfinished rotations, by deployment name."""
-    rotations, ledger = {}, inputs.ledger
+    rotations = {}
+    ledger = inputs.ledger
     online: frozenset[str] | None = None
     for name, deployment in ledger.deployments.items():
         heads = {e: ledger.secrets.get(f"{name}/{e}", {}) for e in _secret_names(deployment)}
@@ -154,7 +155,8 @@ def newly_released(before: Mapping[str, Rotation], after: Mapping[str, Rotation]
     """Return the devices whose secrets must be published again."""
     nodes: set[str] = set()
     for name in before.keys() | after.keys():
-        old, new = before.get(name), after.get(name)
+        old = before.get(name)
+        new = after.get(name)
         if new is not None:
             nodes |= new.released ^ (old.released if old else frozenset())
         elif old is not None:  # the deployment may no longer be staged
@@ -208,12 +210,14 @@ def _devices(
     online: frozenset[str],
 ) -> Iterator[_Device]:
     """Yield the devices that run the deployment's services or have an outdated secret."""
-    name, users = deployment.name, rules.services_with_secrets(deployment)
+    name = deployment.name
+    users = rules.services_with_secrets(deployment)
     services = {each.name for each in deployment.workloads if not each.run}
     for status in inputs.statuses.values():
         if status.is_revoked or status.latest is None:
             continue
-        device, report = status.device, status.latest.report
+        device = status.device
+        report = status.latest.report
         assigned = inputs.assignments[device].replicas if device in inputs.assignments else ()
         places = tuple(e for e in assigned if e.deployment == name and e.workload in services)
         if places or device in outdated:
@@ -238,11 +242,14 @@ class _Step:
         before: Rotation | None,
         versions: Mapping[str, int],
     ) -> None:
-        self.inputs, self.deployment, self.now = inputs, deployment, inputs.now
+        self.inputs = inputs
+        self.deployment = deployment
+        self.now = inputs.now
         self.devices: dict[str, _Device] = {each.status.name: each for each in devices}
         self.workloads = {each.name: each for each in deployment.workloads}
         self.deadline = rules.deadline(deployment)
-        self.before, self.versions = before or Rotation(versions={}), versions
+        self.before = before or Rotation(versions={})
+        self.versions = versions
         self.is_new = self.before.versions != versions
         self.has_passed = self.before.has_passed and not self.is_new
         went_down = -math.inf if self.is_new else self.now
@@ -257,7 +264,8 @@ class _Step:
                 self.turns[name] = turn
         waiting = [e for name, e in self.devices.items() if self._outdated_users(e)]
         waiting = [e for e in waiting if e.status.name not in self.turns and e.is_online]
-        is_staged, is_stopped = rules.is_staged(self.deployment), self._is_stopped()
+        is_staged = rules.is_staged(self.deployment)
+        is_stopped = self._is_stopped()
         if not is_staged:
             self.turns |= {each.status.name: Turn(started_at=self.now) for each in waiting}
         elif not is_stopped and self.now >= self.inputs.known_at:
@@ -339,17 +347,16 @@ class _Step:
         down = [node for node, _ in recent if node not in self.turns]
 
         def order(device: _Device) -> tuple[int, bool, int, int, str]:
-            users, node, name = (
-                self._outdated_users(device),
-                device.status.name,
-                self.deployment.name,
-            )
+            users = self._outdated_users(device)
+            node = device.status.name
+            name = self.deployment.name
             needs = min(dependencies.count_dependencies(self.workloads, e.workload) for e in users)
             wave = waves.wave_of(name, rollout, node)
             return needs, not device.down, wave, waves.lot(name, node), node
 
         for device in sorted(waiting, key=order):
-            node, site = device.status.name, device.status.site
+            node = device.status.name
+            site = device.status.site
             has_room = len(rotating) < (allowed if self.has_passed else 1) and (
                 node in down or len(rotating) + len(down) < allowed
             )

@@ -64,7 +64,8 @@ def step(
 
 def _restart_timers(inputs: RolloutInput) -> RolloutProgress:
     """Restart a rollout's running timers if the hub was down."""
-    memory, now = inputs.memory, inputs.now
+    memory = inputs.memory
+    now = inputs.now
     if not memory.is_rested:
         return memory
     return replace(
@@ -78,7 +79,8 @@ def _restart_timers(inputs: RolloutInput) -> RolloutProgress:
 
 def _apply_control(inputs: RolloutInput) -> RolloutProgress:
     """Apply the operator's latest pause, resume, promote or abort command, if it is new."""
-    control, memory = inputs.scope.control, inputs.memory
+    control = inputs.scope.control
+    memory = inputs.memory
     if control is None or control.version <= memory.control:
         return memory
     memory = replace(memory, control=control.version)
@@ -90,7 +92,8 @@ def _apply_control(inputs: RolloutInput) -> RolloutProgress:
 
 def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> RolloutProgress:
     """Start a rollback or pause after a failure or an abort."""
-    scope, memory = inputs.scope, inputs.memory
+    scope = inputs.scope
+    memory = inputs.memory
     if memory.is_rollback:
         return memory
     if scope.is_aborted:
@@ -112,7 +115,8 @@ def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> st
 
 def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     """Advance the rollback of a rollout that failed or was aborted."""
-    scope, memory = inputs.scope, inputs.memory
+    scope = inputs.scope
+    memory = inputs.memory
     candidates = [
         unit
         for unit in scope.units
@@ -147,7 +151,8 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
 
 def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool:
     """Return whether every online replica is healthy on the old revision or timed out."""
-    scope, failing = inputs.scope, inputs.scope.with_dependants(inputs.memory.failing)
+    scope = inputs.scope
+    failing = inputs.scope.with_dependants(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
     for unit in scope.units:
@@ -182,7 +187,8 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     is_timed = inputs.knows_online_devices and not halted
     updated, deadline = progress.update_progress_deadline(inputs, windows, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
-        halted, deadline = progress.stall_reason(inputs, windows), None
+        halted = progress.stall_reason(inputs, windows)
+        deadline = None
         updated = replace(updated, paused=halted)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
@@ -208,7 +214,8 @@ def _pause_reason(inputs: RolloutInput) -> str:
 
 def _window_times(inputs: RolloutInput) -> WindowStartTimes:
     """Return the replicas that are ready to update, and when their update windows open."""
-    scope, wave = inputs.scope, inputs.memory.wave
+    scope = inputs.scope
+    wave = inputs.memory.wave
     window = maintenance_window_state(inputs.rollout, inputs.now)
     times = {
         unit.slot: window.earliest_update_time(unit)
@@ -238,7 +245,8 @@ def _phase(
 
 def _wait_reason(inputs: RolloutInput) -> str:
     """Return an explanation of the rollout's status for users, or "" if it needs none."""
-    scope, memory = inputs.scope, inputs.memory
+    scope = inputs.scope
+    memory = inputs.memory
     if memory.verdict == "done":
         alone = [unit.node for unit in scope.units if unit.bad]
         bad = f"revision {scope.version} failed on {join_truncated(alone)}"

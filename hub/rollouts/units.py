@@ -96,7 +96,8 @@ def collect_rollout_replicas(
     spec: RolloutSpec, snapshot: FleetSnapshot, places: Mapping[Slot, NodeName]
 ) -> DeploymentRolloutReplicas:
     """Return a deployment's replicas for its rollout; ``places`` maps them to devices."""
-    newest, control = spec.newest, spec.control
+    newest = spec.newest
+    control = spec.control
     deployments = {newest.name: newest}
     units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
@@ -143,13 +144,15 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
 def _unit(
     spec: RolloutSpec, snapshot: FleetSnapshot, slot: Slot, device: DeviceStatus, wave: int
 ) -> RolloutReplica:
-    newest, name = spec.newest, device.name
+    newest = spec.newest
+    name = device.name
     source, place = _source(snapshot, slot, name)
     reported = snapshot.reported_replica_statuses(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
     is_proved = status is not None and status.proved and status.version == newest.version
-    running, assigned = status.version if status else 0, place.version if place else 0
+    running = status.version if status else 0
+    assigned = place.version if place else 0
     holder = snapshot.statuses.get(source)
     last = snapshot.current.last.get(holder.device) if holder else None
     if last is not None and last.ahead and failure is None:
@@ -199,7 +202,8 @@ def _strays(
     spec: RolloutSpec, snapshot: FleetSnapshot, units: Iterable[RolloutReplica]
 ) -> tuple[UnexpectedUpdatedReplica, ...]:
     """Return the replicas that run the newest revision where the rollout does not expect it."""
-    newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
+    newest = spec.newest
+    unit_keys = {(unit.slot, unit.node) for unit in units}
     online = {
         node: snapshot.statuses[NodeName(node)].is_reporting
         for slot, node in snapshot.replicas_at_revision(newest.name, newest.version)

@@ -18,7 +18,8 @@ from hub.self_upgrade.trial import BACKUP_FILE, COMMITTED, DEADLINE, PENDING, ST
 from hub.settings import DEFAULT_STATE_FOLDER, Settings
 from hub.store.connect import SQLITE_FILE
 
-PACKAGE_VENV, UPGRADE_UNIT = Path("/usr/lib/tutti-hub"), "edge-hub-upgrade"
+PACKAGE_VENV = Path("/usr/lib/tutti-hub")
+UPGRADE_UNIT = "edge-hub-upgrade"
 
 
 def upgrade(deb: Path, config: Settings) -> bool:
@@ -46,7 +47,8 @@ def upgrade(deb: Path, config: Settings) -> bool:
 
 def read_package(deb: Path) -> bytes:
     """Return the data tar of a package; raise `ConfigError` if this hub cannot upgrade to it."""
-    path, fields = str(deb.absolute()), "${Package}\n${Architecture}\n${Version}\n${Depends}"
+    path = str(deb.absolute())
+    fields = "${Package}\n${Architecture}\n${Version}\n${Depends}"
     unpacked = subprocess.run(
         ("dpkg-deb", "--fsys-tarfile", path), capture_output=True, check=False
     )

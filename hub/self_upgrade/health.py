@@ -15,7 +15,8 @@ from hub.broker.hub_client import HubMqttClient
 from hub.keys.identity import CA_CERT_FILE
 from hub.settings import LOOPBACK, WILDCARD_HOSTS, Settings
 
-RUNTIME_FOLDER, POLL_INTERVAL = "/run/tutti-hub", 2.0
+RUNTIME_FOLDER = "/run/tutti-hub"
+POLL_INTERVAL = 2.0
 HEALTH_FILE = f"{RUNTIME_FOLDER}/health.json"
 
 
@@ -41,10 +42,8 @@ async def publish_health(link: HubMqttClient) -> None:
 
 def read_health(config: Settings) -> HubHealth | None:
     """Return the hub's state, or None if its API does not answer."""
-    api, context = (
-        config.api_address,
-        ssl.create_default_context(cafile=config.state / CA_CERT_FILE),
-    )
+    api = config.api_address
+    context = ssl.create_default_context(cafile=config.state / CA_CERT_FILE)
     context.check_hostname = False
     host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
     connection = http.client.HTTPSConnection(host, api.port, timeout=10, context=context)

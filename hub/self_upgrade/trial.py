@@ -24,9 +24,11 @@ from hub.store import backup, connect, database, database_thread
 from hub.store.connect import SQLITE_FILE
 from hub.store.records import WriteBatch
 
-PENDING, STAGED = HUB_STORE.folder / "pending", HUB_STORE.folder / "staged"
+PENDING = HUB_STORE.folder / "pending"
+STAGED = HUB_STORE.folder / "staged"
 START = HUB_STORE.trial.with_name("start")
-BACKUP_FILE, HUB_UNIT = "before-upgrade.backup", "edge-hub.service"
+BACKUP_FILE = "before-upgrade.backup"
+HUB_UNIT = "edge-hub.service"
 COMMITTED = "upgrade committed"
 DEADLINE, HEALTHY_FOR = 300.0, 20.0
 """Seconds for the migration and the devices' return, and for which the hub must then stay well."""
@@ -35,7 +37,8 @@ systemctl: Callable[..., str] = partial(system.run_command, "systemctl")
 
 def main() -> None:
     """End the pending upgrade, and print the result as the last line."""
-    config, fault = settings.load({}, {}), "the trial was interrupted"
+    config = settings.load({}, {})
+    fault = "the trial was interrupted"
     if START.exists():
         START.unlink()
         try:
@@ -82,7 +85,8 @@ def _commit() -> None:
 def _roll_back(config: Settings, fault: str) -> str:
     systemctl("stop", HUB_UNIT)
     HUB_STORE.remove_trial_units()
-    result, source = f"upgrade rolled back: {fault}", config.state / BACKUP_FILE
+    result = f"upgrade rolled back: {fault}"
+    source = config.state / BACKUP_FILE
     if config.database and _is_migrated(config):
         HUB_STORE.start_trial(STAGED, exclude="edge-hub-upgrade.")
         _commit()
@@ -103,7 +107,8 @@ def _roll_back(config: Settings, fault: str) -> str:
 def restore_if_unreadable(path: Path, source: Path) -> str:
     """Restore a backup if this release cannot read the database; return a note on what was lost."""
     taken_at = source.stat().st_mtime
-    kept, staging = path.with_name(f"failed-upgrade-{taken_at:.0f}.db"), path.with_name(".restore")
+    kept = path.with_name(f"failed-upgrade-{taken_at:.0f}.db")
+    staging = path.with_name(".restore")
     if not _is_readable(path):
         shutil.rmtree(staging, ignore_errors=True)
         backup.restore_backup(source, staging / path.name, backup.read_files_from_backup(source))

@@ -25,7 +25,8 @@ from hub.store.tables import AUDIT_LOG, METADATA_TABLE, SIGNED_DOCUMENTS
 HOURS_META_KEY = "audit-hours"
 MACHINE_KINDS = ("assignment", "beacon", "member", "plan")
 """Kinds that only hubs and devices sign. They are skipped without being parsed."""
-PAGE_ROWS, PAGE_BYTES = 500, MIB
+PAGE_ROWS = 500
+PAGE_BYTES = MIB
 
 
 def add_documents(connection: Connection, rows: Iterable[DocumentRow]) -> None:
@@ -71,7 +72,8 @@ def read_hours(connection: Connection) -> int:
 
 def delete_entries(connection: Connection, before_hour: int) -> None:
     """Delete old entries, except those of documents that the hub still has."""
-    stored, logged = SIGNED_DOCUMENTS.c, AUDIT_LOG.c
+    stored = SIGNED_DOCUMENTS.c
+    logged = AUDIT_LOG.c
     is_stored = sa.exists().where(stored.stream == logged.stream, stored.digest == logged.digest)
     connection.execute(sa.delete(AUDIT_LOG).where(logged.hour < before_hour, ~is_stored))
 
@@ -126,7 +128,8 @@ def _read_page(
     sizes = query.with_only_columns(table.c.id, sa.func.length(table.c.envelope))
     last = total = 0
     for row_id, size in connection.execute(sizes.limit(PAGE_ROWS)).all():
-        last, total = row_id, total + size
+        last = row_id
+        total = total + size
         if total > PAGE_BYTES:
             break
     return [dict(row) for row in connection.execute(query.where(table.c.id <= last)).mappings()]

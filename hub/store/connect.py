@@ -15,7 +15,8 @@ from hub.store.database import Database
 if TYPE_CHECKING:
     from hub.store.engines.postgres import PostgresEngine
 
-SQLITE_FILE, PGPASS_FILE = "hub.db", "pgpass"
+SQLITE_FILE = "hub.db"
+PGPASS_FILE = "pgpass"
 OWNER_META_KEY, DB_STATUS_META_KEY = "hub", "standing"
 """Database metadata keys for the owning hub's public key, and for whether the data is in use."""
 DB_IN_USE, DB_UNUSED_COPY, DB_MOVED_AWAY = "", "copy", "left"
@@ -58,7 +59,8 @@ def check_database_belongs_to_hub(name: str, meta: Mapping[str, str], key: str) 
 
 def check_safe_to_overwrite(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` if overwriting this database would lose data."""
-    owner, status = meta.get(OWNER_META_KEY), meta.get(DB_STATUS_META_KEY, DB_IN_USE)
+    owner = meta.get(OWNER_META_KEY)
+    status = meta.get(DB_STATUS_META_KEY, DB_IN_USE)
     if owner and (owner != key or status == DB_IN_USE):
         advice = "use an empty database; to add another hub, run `edge-hub restore`"
         raise StoreError(f"cannot copy into {name}: it already contains a hub's data; {advice}")

@@ -66,7 +66,8 @@ def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
 
 def _updated_toml(config: Settings, target: str) -> bytes:
     """Return ``hub.toml`` with the new database and all other lines unchanged."""
-    path, state = config.state / SETTINGS_FILE, {"state": config.state}
+    path = config.state / SETTINGS_FILE
+    state = {"state": config.state}
     content = files.read(path, at_most=FILE_BYTES_MAX) or b""
     if settings.load({}, state, content).database != config.database:
         problem = "cannot move a database that is set by a flag or an environment variable"

@@ -174,13 +174,15 @@ class HubState(Struct, kw_only=True):
     @property
     def rollout_specs(self) -> dict[str, RolloutSpec]:
         """Return the settings and latest operator command of each deployment that has a rollout."""
-        ledger, history = self.ledger, self.cache.history
+        ledger = self.ledger
+        history = self.cache.history
         return manager.rollout_specs(ledger.deployments, history, ledger.controls, self.aborted)
 
     @property
     def targets(self) -> DeploymentsToSchedule:
         """Return the deployment revisions that the scheduler should place on devices."""
-        specs, records = self.rollout_specs, self.rollout_records
+        specs = self.rollout_specs
+        records = self.rollout_records
         return manager.deployments_to_schedule(self.ledger.deployments, specs, records)
 
     @property
@@ -263,7 +265,8 @@ class HubState(Struct, kw_only=True):
 
     def device_report_row(self, device: str) -> DeviceReportRow | None:
         """Return the database row for a device's latest report."""
-        latest, cached = self.reports.get(device), self.cache.get(f"report/{device}")
+        latest = self.reports.get(device)
+        cached = self.cache.get(f"report/{device}")
         if latest is None or cached is None:
             return None
         return DeviceReportRow(

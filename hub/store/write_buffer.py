@@ -49,7 +49,8 @@ class WriteBuffer(Struct, kw_only=True):
 
     def take_batch(self) -> WriteBatch:
         """Return the pending database writes; device reports stay buffered until `mark_written`."""
-        events, self.events = self.events, deque(maxlen=BUFFERED_EVENTS_MAX)
+        events = self.events
+        self.events = deque(maxlen=BUFFERED_EVENTS_MAX)
         return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
 
     def mark_written(self, reports: Iterable[DeviceReportRow]) -> None:

@@ -16,7 +16,8 @@ from hub.telemetry.history import MetricsHistory
 
 MESSAGE_OVERHEAD_BYTES = 200
 """Bytes of overhead per message, with its acknowledgement; measured at QoS 1."""
-RX_BYTES_METRIC, TX_BYTES_METRIC = "net_rx_bytes", "net_tx_bytes"
+RX_BYTES_METRIC = "net_rx_bytes"
+TX_BYTES_METRIC = "net_tx_bytes"
 DISK_WRITES_METRIC = "disk_written_bytes"
 BYTE_COUNTER_METRICS = (RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC)
 TRAFFIC_CATEGORY_BY_TOPIC: Mapping[str, str] = {
@@ -49,7 +50,8 @@ class MqttTraffic(Struct, kw_only=True):
 
 def counter_increase(points: Iterable[Point]) -> float:
     """Return a counter's total increase, allowing for resets when a device boots."""
-    total, before = 0.0, None
+    total = 0.0
+    before = None
     for point in points:
         if before is not None:
             was_reset = point.last < before

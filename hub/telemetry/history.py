@@ -153,7 +153,8 @@ class MetricsHistory:
         device = self._devices.get(node)
         if device is None:
             return
-        first, current = block.hour_index(now - RETENTION), block.hour_index(now)
+        first = block.hour_index(now - RETENTION)
+        current = block.hour_index(now)
         for hour in [each for each in device.open if each != current]:
             device.packed[hour] = block.compress_block(device.open.pop(hour))
         for hour in [each for each in device.packed if each < first]:

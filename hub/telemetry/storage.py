@@ -133,7 +133,8 @@ def _load_custom_series(path: Path, log: LogFunction) -> dict[str, dict[str, Ser
 
 def _slices(path: Path, data: bytes, blocks: dict[str, bytes]) -> Iterator[tuple[str, _FileSlice]]:
     """Yield the position of each device's metrics in an hourly file whose content is ``data``."""
-    file, end = _OpenFile(path), 0
+    file = _OpenFile(path)
+    end = 0
     for node, packed in blocks.items():
         if (begin := data.find(packed, end)) >= 0:
             end = begin + len(packed)

@@ -18,7 +18,8 @@ BOOT_MARGIN = 15 * MINUTE
 
 def open_attempt(device: UpgradeDevice, now: float) -> UpgradePermit | None:
     """Return the permit under which a device may be down, or None if its attempt has ended."""
-    permit, status = device.permit, device.status
+    permit = device.permit
+    status = device.status
     is_active = status.state in ACTIVE_STATES
     if permit is None or not permit.granted_at:
         # After a restore, the hub may have no record of an attempt that is in progress.

@@ -34,10 +34,13 @@ def take_snapshot(
     direct = {d for d, each in reports.items() if members[d].is_reporting and not each.passed_on}
     routes = Counter(members[each].site for each in direct)
     movable = _movable_gateways(ledger.plans, members)
-    target, upgradable = ledger.upgrade.target if ledger.upgrade else 0, {}
+    target = ledger.upgrade.target if ledger.upgrade else 0
+    upgradable = {}
     for device, report in reports.items():
-        member, last = members[device], assignments.get(device)
-        status, permit = report.upgrade, last.upgrade if last else None
+        member = members[device]
+        last = assignments.get(device)
+        status = report.upgrade
+        permit = last.upgrade if last else None
         if status is None and permit and permit.granted_at and permit.target == target:
             # A broken release may report no status. Its attempt must keep counting.
             status = UpgradeStatus("", "", target=target, state=UpgradeState.INSTALLING)

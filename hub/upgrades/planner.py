@@ -55,11 +55,13 @@ def plan_upgrade(fleet: UpgradeFleet, now: float) -> UpgradePlan:
 
 
 def _entries(fleet: UpgradeFleet, upgrade: Upgrade, now: float) -> list[_Entry]:
-    wave_of, skipped = finder(waves.WAVE_SEED, upgrade.rollout), frozenset(upgrade.skipped)
+    wave_of = finder(waves.WAVE_SEED, upgrade.rollout)
+    skipped = frozenset(upgrade.skipped)
     ids = {(e.system, e.architecture): releases.release_id(e) for e in upgrade.releases}
     entries = []
     for device in fleet.devices:
-        status, attempt = device.status, attempts.open_attempt(device, now)
+        status = device.status
+        attempt = attempts.open_attempt(device, now)
         release = ids.get((status.system, status.architecture), "")
         is_current = status.target == upgrade.target
         unreported = UpgradeState.PENDING if release else UpgradeState.UNAFFECTED
@@ -82,7 +84,9 @@ class _Planner:
     """One run of `plan_upgrade`."""
 
     def __init__(self, fleet: UpgradeFleet, upgrade: Upgrade, now: float) -> None:
-        self.fleet, self.upgrade, self.now = fleet, upgrade, now
+        self.fleet = fleet
+        self.upgrade = upgrade
+        self.now = now
         self.entries = _entries(fleet, upgrade, now)
         self.last_wave = len(upgrade.rollout.waves) - 1
         self.culprit = self._find_culprit()
@@ -114,7 +118,8 @@ class _Planner:
 
     def _find_culprit(self) -> str:
         """Return the device whose failure undoes the upgrade, or ""."""
-        entries, key = self.entries, (self.upgrade.target, True)
+        entries = self.entries
+        key = (self.upgrade.target, True)
         committed = (e for e in entries if e.has_tried and e.state == UpgradeState.COMMITTED)
         has_begun = any(e.is_revert or _key_of(e.device.permit) == key for e in entries)
         if not has_begun and any(each.wave == self.last_wave for each in committed):
@@ -193,7 +198,8 @@ class _Planner:
 
     def _permit_preparation(self, wave: int) -> dict[str, str]:
         """Give a permit to each device of an open wave; return the witness that each one needs."""
-        upgrade, witnesses = self.upgrade, {}
+        upgrade = self.upgrade
+        witnesses = {}
         provers = {  # from the earliest wave, so that the witness rarely changes
             each.release: each.device.name
             for each in sorted(self.entries, key=lambda e: e.wave)[::-1]
@@ -269,12 +275,14 @@ class _Planner:
         )
 
     def _row(self, entry: _Entry) -> UpgradeDeviceRow:
-        device, state = entry.device, entry.state
+        device = entry.device
+        state = entry.state
         reason = device.status.reason if device.status.state == state else ""
         if state in {UpgradeState.PENDING, UpgradeState.READY} and not entry.attempt:
             reason = entry.hold or reason
         if self.is_revert and entry.is_finished and state not in FINAL_STATES:
-            state, reason = UpgradeState.REVERTED, "it had not been upgraded"
+            state = UpgradeState.REVERTED
+            reason = "it had not been upgraded"
         return UpgradeDeviceRow(
             name=device.name,
             site=device.site,

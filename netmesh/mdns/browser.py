@@ -69,7 +69,8 @@ class _Browser(Struct, kw_only=True):
 
     async def run(self) -> None:
         """Run until standard input ends; restart when the local addresses change."""
-        loop, stdin = asyncio.get_running_loop(), asyncio.StreamReader()
+        loop = asyncio.get_running_loop()
+        stdin = asyncio.StreamReader()
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin)
         async with asyncio.TaskGroup() as group:
             browsing = group.create_task(self._browse())
@@ -124,7 +125,8 @@ class _Browser(Struct, kw_only=True):
         with suppress(Error, OSError):
             if not await info.async_request(zeroconf.zeroconf, RESOLVE_TIMEOUT_MS):
                 return
-            expected, listed = self._properties(device), info.parsed_addresses()
+            expected = self._properties(device)
+            listed = info.parsed_addresses()
             for address, port in candidate_addresses(info.properties, expected, listed, info.port):
                 print(device, address, port, flush=True)  # noqa: T201
 

@@ -103,7 +103,8 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
     """Find hubs like `find_hubs`, but in this process."""
     from zeroconf.asyncio import AsyncServiceBrowser, AsyncZeroconf  # noqa: PLC0415
 
-    search, own = _Search(fleet=fleet), list(own_addresses())
+    search = _Search(fleet=fleet)
+    own = list(own_addresses())
     if not own:
         return ()
     async with AsyncZeroconf(own) as client, asyncio.TaskGroup() as group:
@@ -150,7 +151,8 @@ def subprocess_pythonpath() -> str:
 
 def main() -> None:
     """Print one hub URL per line; the arguments are the fleet and the timeout."""
-    fleet, within = FleetName(sys.argv[1]), float(sys.argv[2])
+    fleet = FleetName(sys.argv[1])
+    within = float(sys.argv[2])
     print("\n".join(asyncio.run(browse(fleet, within=within))))  # noqa: T201
 
 

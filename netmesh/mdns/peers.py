@@ -67,7 +67,9 @@ def parse_discovered_peer_line(line: bytes) -> tuple[str, Address] | None:
     fields = line.decode("ascii", "replace").split()
     if len(fields) != 3 or not fields[2].isdigit():  # noqa: PLR2004 - device address port
         return None
-    device, address, port = fields[0], fields[1], int(fields[2][:6])
+    device = fields[0]
+    address = fields[1]
+    port = int(fields[2][:6])
     is_valid = addresses.is_usable_by_peers(address) and 0 < port <= PORT_MAX
     return (device, (address, port)) if is_valid else None
 

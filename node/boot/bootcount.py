@@ -49,14 +49,17 @@ def is_upgrade_trial(root: Path) -> bool:
 
 def wait_for_stable_services(settings: Settings, pause: Callable[[float], None]) -> None:
     """Wait until daemon and Podman are stable; raise `RuntimeFailure` on timeout."""
-    remaining, stable, last_pid = BOOT_TIMEOUT, 0.0, 0
+    remaining = BOOT_TIMEOUT
+    stable = 0.0
+    last_pid = 0
     while remaining > 0:
         pid = daemon_pid(settings.run)
         is_good = pid != 0 and ping_podman(settings.podman)
         stable = stable + POLL_INTERVAL if is_good and pid == last_pid else 0.0
         if stable >= REQUIRED_STABLE_SECONDS:
             return
-        last_pid, remaining = pid, remaining - POLL_INTERVAL
+        last_pid = pid
+        remaining = remaining - POLL_INTERVAL
         pause(POLL_INTERVAL)
     problem = f"edge-node and Podman were not stable within {BOOT_TIMEOUT:.0f} s"
     raise RuntimeFailure(f"cannot mark this boot as good: {problem}; see `edge-node status`")

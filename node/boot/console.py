@@ -60,7 +60,8 @@ def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
 
 def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
     """Return the console text; ``qr_code`` is a QR code as text, or ""."""
-    enrolment, status = info["note"], info["status"]
+    enrolment = info["note"]
+    status = info["status"]
     rows = (
         ("Tutti", status.get("name") or info["name"]),
         ("state", _format_state(enrolment, status, info["running"])),
@@ -154,12 +155,15 @@ def write_to_terminals(terminals: Sequence[Path], text: str) -> None:
 def main() -> None:
     """Redraw the console whenever the status changes."""
     terminals = [Path(each) for each in sys.argv[1:]]
-    last, qr_code, qr_device = None, "", ""
+    last = None
+    qr_code = ""
+    qr_device = ""
     while True:
         info = collect_status(NODE_RUN_DIR, BOOT_RUN_DIR)
         if info != last:
             if (device := device_fingerprint(info)) != qr_device:
-                qr_code, qr_device = render_qr_code(device), device
+                qr_code = render_qr_code(device)
+                qr_device = device
             write_to_terminals(terminals, render_screen(info, qr_code))
             last = info
         time.sleep(POLL_INTERVAL)

@@ -39,7 +39,8 @@ def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_m
     ``is_mounted`` distinguishes a mounted configuration partition from its empty mount point.
     """
     card = root / CONFIG_PARTITION_DIR
-    network, problem = NetworkFile(), NO_CONFIG_PARTITION_MESSAGE
+    network = NetworkFile()
+    problem = NO_CONFIG_PARTITION_MESSAGE
     with suppress(OSError):  # on a worn-out card, even stat() can fail
         if is_mounted(card):
             network, problem = read_network_settings(card)

@@ -27,7 +27,8 @@ from node.device import nft
 from node.device.device import has_enrolled, joined_fleet_name
 from node.settings import DEFAULT_SETTINGS_FILE, UPDATER_FOLDER, Settings
 
-PROGRAM, UNIT_NAME = "edge-node", "edge-node.service"
+PROGRAM = "edge-node"
+UNIT_NAME = "edge-node.service"
 JOIN_FILE = "/etc/tutti/join.toml"
 """The path at which edge-node.service looks for the join file."""
 SYSTEMD_UNIT_DIR = Path(__file__).parents[1] / "systemd"
@@ -103,7 +104,8 @@ def _read_join_file(options: InstallOptions) -> str:
 
     Raises `ConfigError` before anything is changed.
     """
-    state, named = options.settings.state, options.join
+    state = options.settings.state
+    named = options.join
     path = named if named is not None and named.exists() else Path(JOIN_FILE)
     if not path.exists():
         if has_enrolled(state):

@@ -25,7 +25,9 @@ from node.device import hardware
 CONTAINER_NAME = "selftest"
 SELFTEST_FLEET_NAME = "edge-node/selftest"
 """The test container's fleet label. No real fleet has this name, so the daemon ignores it."""
-EXIT_NO_INTERFACE, EXIT_NO_SOCKET, EXIT_NO_SIGNAL = 71, 72, 73
+EXIT_NO_INTERFACE = 71
+EXIT_NO_SOCKET = 72
+EXIT_NO_SIGNAL = 73
 TEST_SCRIPT = f"""\
 test -e /sys/class/net/eth0 || exit {EXIT_NO_INTERFACE}
 (exec 3<>/dev/udp/127.0.0.1/9) || exit {EXIT_NO_SOCKET}
@@ -126,7 +128,8 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
     attachment = network_spec.VethAttachment(endpoint=endpoint, folder=str(folder))
     spec = container_spec.build_podman_spec(replica, host, attachment=attachment)
     del spec["image"], spec["restart_tries"]
-    name, rootfs = f"edge-node-{CONTAINER_NAME}", str(folder / "rootfs")
+    name = f"edge-node-{CONTAINER_NAME}"
+    rootfs = str(folder / "rootfs")
     return spec | {"name": name, "rootfs": rootfs, "restart_policy": "no"}
 
 

@@ -72,7 +72,8 @@ def import_bundle(options: ImportOptions, settings: Settings) -> int:
         _log(f"warning: the export of {bundle.unfinished} did not finish; using an earlier one")
     record = _stage(bundle, device, settings)
     states = _follow(record, device, settings, options.timeout)
-    code, written = exit_code(states), 0
+    code = exit_code(states)
+    written = 0
     try:
         written = _write_reports(bundle, record, settings)
     except StoreError as error:
@@ -113,7 +114,8 @@ def _wait_for_daemon(settings: Settings) -> None:
 
 def _stage(bundle: OfflineBundle, device: Device, settings: Settings) -> ImportRecord:
     """Verify a bundle and pass it to the daemon, unless the daemon already has it."""
-    area, known = Staging(settings.state), status.read(settings.run)["bundle"]
+    area = Staging(settings.state)
+    known = status.read(settings.run)["bundle"]
     record = documents.describe_import(bundle, device, has_room=area.has_room_for(bundle))
     earlier = area.read_record()
     if earlier is not None and earlier.bundle == record.bundle and not known.get("problem"):
@@ -137,13 +139,15 @@ def _follow(
     record: ImportRecord, device: Device, settings: Settings, timeout: float
 ) -> dict[str, str]:
     """Print each device's progress until the rollout ends; return the last states."""
-    states, printed = dict.fromkeys(record.devices, "receiving"), dict[str, str]()
+    states = dict.fromkeys(record.devices, "receiving")
+    printed = dict[str, str]()
     started_at = active_at = time.monotonic()
     restarts: dict[tuple[str, str, int], float] = {}
     revisions: dict[str, int] = {}
     with suppress(KeyboardInterrupt):
         while True:
-            current, now = _daemon_progress(record, settings), time.monotonic()
+            current = _daemon_progress(record, settings)
+            now = time.monotonic()
             states = current.get("devices", states)
             collected = [e for each in states if (e := _verified_report(each, device, settings))]
             for each in _recently_restarted(collected, restarts, now):

@@ -26,7 +26,8 @@ def device_state(agent: Agent, statuses: Iterable[ReplicaStatus]) -> DeviceState
 
 
 def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Agent) -> DeviceState:
-    rollouts, key = agent.rollouts, (place.deployment, place.version)
+    rollouts = agent.rollouts
+    key = (place.deployment, place.version)
     assigned = agent.assigned_revision(place.slot)
     is_working = status is not None and status.version == assigned and _is_working(status, agent)
     update = agent.disruptive_updates.get(place.slot)  # still listed after it was permitted
@@ -50,7 +51,8 @@ def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Age
 
 def _keeps_failing(place: ReplicaPlace, agent: Agent) -> bool:
     """Return whether a revision is in a crash loop, or has failed its bake time and not passed."""
-    bake, loop = agent.rollouts.bake, agent.rollouts.crash_loops.reported.get(place.slot)
+    bake = agent.rollouts.bake
+    loop = agent.rollouts.crash_loops.reported.get(place.slot)
     if loop is not None and loop.version == place.version:
         return True
     key = (place.slot, place.version)

@@ -39,7 +39,8 @@ class BundleService:
         self.wakeup = asyncio.Event()
         self.transfers = FileTransfers(send=context.mesh.send_message, read_chunk=self._read_chunk)
         self.status: dict[str, Any] = {}
-        self._context, self._agent = context, context.agent
+        self._context = context
+        self._agent = context.agent
         self._staging = Staging(context.settings.state)
         self._staging.remove_interrupted_copies()
         self._reports = SiteReports(context)
@@ -99,7 +100,8 @@ class BundleService:
         self._announce(OFFER_KEY, self._own_offer())
 
     def _apply_own_import(self) -> None:
-        me, record = self._agent.ledger.me, self._record
+        me = self._agent.ledger.me
+        record = self._record
         if record is None or not self._staging.has_copy(record):
             return
         offer = Offer(record.bundle, record.attempt)
@@ -132,14 +134,17 @@ class BundleService:
         except EdgeError as error:
             if str(error) != self._problem:
                 self._agent.emit_event("refused", "bundle", str(error))
-            self._refused, self._problem = offer.bundle, str(error)
+            self._refused = offer.bundle
+            self._problem = str(error)
             self._is_disk_full = isinstance(error, StoreError)
             if self._is_disk_full:
                 return False
         else:
             if offer.bundle != self._applied:
                 self._agent.emit_event("accepted", "bundle", f"offline bundle {offer.bundle}")
-            self._applied, self._refused, self._problem = offer.bundle, "", ""
+            self._applied = offer.bundle
+            self._refused = ""
+            self._problem = ""
             self._context.on_new_images()
         finally:
             self._context.on_desired_change()
@@ -164,13 +169,15 @@ class BundleService:
 
     def _update_rollout(self) -> None:
         """Let the rollout rules act on the neighbours' reports."""
-        rollouts, loop = self._agent.rollouts, asyncio.get_running_loop()
+        rollouts = self._agent.rollouts
+        loop = asyncio.get_running_loop()
         has_changed = self._reports.record_results()
         if rollouts.is_catching_up:
             waited = loop.time() - self._catch_up_since
             is_complete = not any(map(self._lacks_results, self._neighbours()))
             if waited >= (CATCH_UP_MIN if is_complete else CATCH_UP_MAX):
-                rollouts.is_catching_up, has_changed = False, True
+                rollouts.is_catching_up = False
+                has_changed = True
             else:
                 self.wakeup.set()
         if has_changed:
@@ -253,7 +260,8 @@ class BundleService:
                 self._context.mesh.withdraw(key)
 
     def _read_chunk(self, device: str, request: FileRequest) -> bytes:
-        ledger, record = self._agent.ledger, self._record
+        ledger = self._agent.ledger
+        record = self._record
         if ledger.is_revoked(device) or ledger.site_of(device) != ledger.site_of(ledger.me):
             return b""
         if request.kind == "report":
@@ -264,13 +272,15 @@ class BundleService:
         return self._staging.read_device_file(record, device, request.offset, CHUNK_BYTES)
 
     def _lacks_report(self, device: str) -> bool:
-        announced, known = self._progress_of(device), self._reports.newest.get(device)
+        announced = self._progress_of(device)
+        known = self._reports.newest.get(device)
         if self._record is None or announced is None or not announced.report:
             return self._lacks_results(device)
         return known is None or known.digest != announced.report
 
     def _lacks_results(self, device: str) -> bool:
-        announced, known = self._progress_of(device), self._reports.newest.get(device)
+        announced = self._progress_of(device)
+        known = self._reports.newest.get(device)
         return announced is not None and announced.results != (known.results if known else b"")
 
     def _is_offered(self, bundle: str) -> bool:

@@ -25,7 +25,8 @@ from node.bundles.context import STAGING_FOLDER
 from node.device import checksum
 from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 
-RECORD_FILE, APPLIED_FILE = "import.json", "applied"
+RECORD_FILE = "import.json"
+APPLIED_FILE = "applied"
 RECORD_MAX_BYTES = 1 * MIB
 REPORTS_FOLDER = "bundle-reports"
 """The folder, within the runtime folder, in which the daemon collects the signed reports."""

@@ -35,7 +35,8 @@ class Pull(Struct, frozen=True, kw_only=True):
 
 def required_pulls(replica: Replica, architecture: str) -> dict[str, Pull]:
     """Return a pull for each of a replica's images, by image key; none if one is unsupported."""
-    workload, pulls = replica.seeded_workload, {}
+    workload = replica.seeded_workload
+    pulls = {}
     for image in workload.images:
         if (platform := platforms.select_platform(image.platforms, architecture)) is None:
             return {}

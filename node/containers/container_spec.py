@@ -168,7 +168,8 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
     """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
         return None
-    version, term = labels.get(REVISION_LABEL, ""), labels.get(FAILOVER_COUNT_LABEL, "")
+    version = labels.get(REVISION_LABEL, "")
+    term = labels.get(FAILOVER_COUNT_LABEL, "")
     if not (version.isdecimal() and term.isdecimal() and labels.get(REPLICA_ID_LABEL)):
         return None
     return ContainerLabels(
@@ -184,7 +185,8 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
 
 def job_attempt_from_labels(labels: Mapping[str, str]) -> JobAttempt | None:
     """Return the job attempt that a container was created for, or None."""
-    run, number = labels.get(JOB_RUN_LABEL, ""), labels.get(JOB_ATTEMPT_LABEL, "")
+    run = labels.get(JOB_RUN_LABEL, "")
+    number = labels.get(JOB_ATTEMPT_LABEL, "")
     if not run or not number.isdecimal():
         return None
     return JobAttempt(run=run, number=int(number))
@@ -203,7 +205,8 @@ def build_podman_spec(
     ``devices`` the resolved host devices, and ``attachment`` its veth pair, if any.
     Raises `ConfigError` for an invalid workload.
     """
-    workload, numbers = replica.workload, passthrough.encode_device_numbers_label(devices)
+    workload = replica.workload
+    numbers = passthrough.encode_device_numbers_label(devices)
     name = container_name(replica)
     spec: dict[str, Any] = {
         "name": name,
@@ -251,7 +254,11 @@ def build_tmpfs_mode_tar(tmpfs: Tmpfs) -> bytes:
     end marker, and padding sometimes causes a "broken pipe" error. Importing `tarfile` would also
     cost the daemon 0.3 MiB.
     """
-    mode, uid, gid, size, mtime = tmpfs.mode or TMP_FOLDER_MODE, 0, 0, 0, 0
+    mode = tmpfs.mode or TMP_FOLDER_MODE
+    uid = 0
+    gid = 0
+    size = 0
+    mtime = 0
     numbers = b"%07o\0%07o\0%07o\0%011o\0%011o\0" % (mode, uid, gid, size, mtime)
     start = b"./".ljust(100, b"\0") + numbers
     end = b"5" + bytes(100) + b"ustar\x0000"  # a folder, no link target, the POSIX format

@@ -148,7 +148,8 @@ def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str
     if may_be_podman_init_failure(inspected, code):
         cause = _describe_exec_failure(inspected.get("Args") or (), log)
     elif code == KILLED_EXIT_CODE:
-        state, limits = inspected.get("State") or {}, inspected.get("HostConfig") or {}
+        state = inspected.get("State") or {}
+        limits = inspected.get("HostConfig") or {}
         is_certain = bool(state.get("OOMKilled"))
         cause = _describe_oom(int(limits.get("Memory") or 0), is_certain=is_certain)
     return f"{summary}: {cause}" if cause else summary

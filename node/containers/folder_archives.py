@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 class _LayerFile(io.RawIOBase):
     def __init__(self, layer: OpenLayer) -> None:
-        self._layer, self._offset = layer, 0
+        self._layer = layer
+        self._offset = 0
 
     def readable(self) -> bool:
         return True
@@ -46,7 +47,8 @@ def read_members(store: LayerStore | None, archive: FolderArchive) -> Iterator[M
             while header := tar.next():
                 if not (header.isfile() or header.isdir()):
                     raise tarfile.ReadError(f"{header.name!r} is neither a file nor a folder")
-                mode, is_folder = header.mode & 0o777, header.isdir()
+                mode = header.mode & 0o777
+                is_folder = header.isdir()
                 entry = FolderEntry(path=header.name, mode=mode, is_folder=is_folder)
                 yield Member(entry, header.size, tar.extractfile(header) or io.BytesIO())
                 tar.members.clear()  # type: ignore[attr-defined]  # tarfile keeps every header

@@ -90,7 +90,8 @@ class HostFolders:
     @contextmanager
     def _helper(self, name: str, image: str, *binds: str) -> Iterator[None]:
         """Create a container that is never started, and remove it afterwards."""
-        url, removal = f"/containers/{name}", {"force": "true", "volumes": "true"}
+        url = f"/containers/{name}"
+        removal = {"force": "true", "volumes": "true"}
         self._api.delete(url, **removal)  # a crash may have left one
         body = {
             "Image": image,

@@ -36,7 +36,8 @@ class ImageStore:
     def set_folder(self, folder: Path) -> None:
         """Set Podman's storage folder, in which the layers of each image are checked."""
         if folder != self._folder:
-            self._folder, self._seen = folder, set()
+            self._folder = folder
+            self._seen = set()
 
     def check_layers(self, image_id: str) -> None:
         """Raise before a container is created from an image that only has the right ID."""

@@ -69,7 +69,8 @@ def create_collector_folders(folders: LogLocations, collector: str) -> None:
 
 
 def _rotate(log: Path) -> None:
-    current, previous = Path(f"{log}{CURRENT_SUFFIX}"), Path(f"{log}{PREVIOUS_SUFFIX}")
+    current = Path(f"{log}{CURRENT_SUFFIX}")
+    previous = Path(f"{log}{PREVIOUS_SUFFIX}")
     if log.stat().st_size > log_config.parse_file_name(log.name)[1]:
         # conmon keeps writing to it, and starts a new file by the next run.
         current.unlink(missing_ok=True)

@@ -54,7 +54,8 @@ def _origin(line: str) -> _Origin | None:
     fields = line.partition(OPTIONAL_FIELDS_SEPARATOR)[0].split(" ")
     if len(fields) <= MOUNT_POINT_FIELD:
         return None
-    root, point = _unescape(fields[ROOT_FIELD]), _unescape(fields[MOUNT_POINT_FIELD])
+    root = _unescape(fields[ROOT_FIELD])
+    point = _unescape(fields[MOUNT_POINT_FIELD])
     return _Origin(fields[DEVICE_FIELD], root, point)
 
 

@@ -55,7 +55,8 @@ UNUSED_HTTP_MODULES = (
     "lzma",
 )
 """Optional dependencies of `requests` and `urllib3`. Not importing them saves over 3 MiB."""
-HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
+HTTP_BAD_REQUEST = 400
+HTTP_NOT_FOUND = 404
 
 
 class ConnectionLost(Unreachable):
@@ -198,9 +199,11 @@ class PodmanApi:
         """Send a request and read the response; transport errors raise `OSError`."""
         self.preload_client_library()
         assert self._session is not None  # noqa: S101 - load() made it
-        body, kind = request.body, "application/json"
+        body = request.body
+        kind = "application/json"
         if isinstance(body, bytes) or callable(body):
-            body, kind = body() if callable(body) else body, "application/x-tar"
+            body = body() if callable(body) else body
+            kind = "application/x-tar"
         elif body is not None:
             body = msgspec.json.encode(body)
         send = getattr(self._session, request.method.lower())
@@ -250,7 +253,8 @@ def error_message(response: PodmanReply) -> str:
 
 
 def _read(reply: "APIResponse") -> bytes:
-    parts, size = [], 0
+    parts = []
+    size = 0
     for chunk in reply.iter_content(CHUNK_BYTES):
         size += len(chunk)
         if size > MAX_RESPONSE_BYTES:
@@ -263,7 +267,8 @@ def _root_cause(error: BaseException) -> BaseException:
     """Return the innermost exception in a chain of wrapped exceptions."""
     cause: BaseException | None = error
     while cause is not None:
-        error, cause = cause, cause.__cause__ or cause.__context__
+        error = cause
+        cause = cause.__cause__ or cause.__context__
     return error
 
 

@@ -124,7 +124,8 @@ class PodmanRuntime:
         self._recreating: frozenset[str] = frozenset()
         """The names of removed containers that are about to be created again, with their logs."""
         self._secrets = SecretSetup(self._api, host)
-        self._decrypt, self._seed_lock = decrypt, Lock()
+        self._decrypt = decrypt
+        self._seed_lock = Lock()
         self._probe_commands = ProbeCommands(self._api)
         self._woken_at = float("-inf")
 
@@ -338,7 +339,8 @@ class PodmanRuntime:
 
         Files count with their full length. Podman also scans the image, which is slow.
         """
-        path, query = f"/containers/{container}/json", {"size": "true"}
+        path = f"/containers/{container}/json"
+        query = {"size": "true"}
         answer = await self._call(PodmanRequest("GET", path, query, within=LAYER_SIZE_TIMEOUT))
         return int(answer.json().get("SizeRw") or 0)
 
@@ -436,8 +438,10 @@ class PodmanRuntime:
         identity = container_spec.read_labels(entry.labels, self._host.fleet)
         if identity is None:
             return None
-        labels, name = entry.labels or {}, (entry.names or ("",))[0]
-        address, ports = labels.get(veth.ADDRESS_LABEL, ""), labels.get(veth.PORTS_LABEL, "")
+        labels = entry.labels or {}
+        name = (entry.names or ("",))[0]
+        address = labels.get(veth.ADDRESS_LABEL, "")
+        ports = labels.get(veth.PORTS_LABEL, "")
         process = ProcessInfo(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         last = self._exits.last_exit(process)
         missing = devfs.missing_devices(identity.devices)
@@ -492,7 +496,8 @@ class PodmanRuntime:
 
     def _create_host_folders(self, replica: Replica) -> None:
         image = container_spec.image_id(replica, self._host.architecture)
-        name, folders = container_spec.container_name(replica), self._host_folders()
+        name = container_spec.container_name(replica)
+        folders = self._host_folders()
         try:
             folders.create_missing(replica.workload, name, image.removeprefix("sha256:"))
         except RuntimeFailure:
@@ -548,7 +553,8 @@ class PodmanRuntime:
                 raise
             answer = self._api.send_request(request)
         for each in tmpfs:
-            query, path = {"path": each.target}, f"/containers/{spec['name']}/archive"
+            query = {"path": each.target}
+            path = f"/containers/{spec['name']}/archive"
             archive = container_spec.build_tmpfs_mode_tar(each)
             self._api.send_request(PodmanRequest("PUT", path, query, archive))
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
@@ -591,7 +597,8 @@ def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
 
 def _strip_frame_headers(body: bytes) -> bytes:
     """Strip the stream frame headers from a container log."""
-    pieces, at = [], 0
+    pieces = []
+    at = 0
     while (start := at + LOG_FRAME_HEADER_BYTES) <= len(body):
         at = start + int.from_bytes(body[at + 4 : start], "big")
         pieces.append(body[start:at])

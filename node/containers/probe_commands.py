@@ -50,7 +50,8 @@ class ProbeCommands:
             raise
 
     async def _run_session(self, container: str, session: str, within: float) -> int:
-        ended, loop = Event(), asyncio.get_running_loop()
+        ended = Event()
+        loop = asyncio.get_running_loop()
         timer = loop.call_later(within, self._on_timeout, container, session, ended)
         try:
             async with asyncio.timeout(within):
@@ -102,7 +103,8 @@ class ProbeCommands:
         """
         with suppress(EdgeError, OSError):
             details = self._api.inspect(container)
-            interval, is_final = MIN_KILL_INTERVAL, not details
+            interval = MIN_KILL_INTERVAL
+            is_final = not details
             while not is_final and interval < MAX_KILL_INTERVAL:
                 is_final = processes.wait_for_exec_conmon(session, within=interval)
                 path = f"{details['StaticDir']}/{session}/exec_pid"

@@ -111,7 +111,8 @@ async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
     failure = OSError()
     for _, address in await dial.resolve_broker_addresses(target, within):
         try:
-            host, port = str(address[0]), int(address[1])
+            host = str(address[0])
+            port = int(address[1])
             return await asyncio.open_connection(host, port, limit=MAX_STATUS_LINE_BYTES)
         except OSError as error:
             failure = error

@@ -193,7 +193,9 @@ def _is_in_container(pid: int, container_id: str) -> bool:
 
 PROC = Path("/proc")
 CONMON_COMMAND = "conmon"
-CONMON_ID_OPTION, CONMON_NAME_OPTION, CONMON_SESSION_OPTION = b"-c", b"-n", b"-u"
+CONMON_ID_OPTION = b"-c"
+CONMON_NAME_OPTION = b"-n"
+CONMON_SESSION_OPTION = b"-u"
 CONMON_PID_FILE_OPTION = b"-p"
 COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 

@@ -49,7 +49,8 @@ class SecretSetup:
         self, spec: dict[str, Any], replica: Replica, existing: Collection[str]
     ) -> dict[str, Any]:
         """Mount secrets file by file wherever mounting their folder would hide other files."""
-        root, name = self._host.secrets, spec["name"]
+        root = self._host.secrets
+        name = spec["name"]
         targets = replica.workload.secrets.values()
         folders = {
             secret_mounts.host_folder(root, name, folder): folder

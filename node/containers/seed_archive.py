@@ -10,7 +10,8 @@ from edge.model.folders import Folder, FolderEntry
 from node.containers.archive_members import CHUNK_BYTES, Member
 from node.containers.container_spec import TAR_END_OF_ARCHIVE
 
-TOP_FOLDER_MODE, SHARED_FOLDER_MODE = 0o755, 0o777
+TOP_FOLDER_MODE = 0o755
+SHARED_FOLDER_MODE = 0o777
 OTHER_SECRETS = "other-secrets"
 """Reported instead of a digest if a volume was given the current seed with other secret values."""
 

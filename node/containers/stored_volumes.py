@@ -178,7 +178,8 @@ class VolumeListing:
 
     def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
         """Return an `ImageVolume` with an unused name; ``data`` is an anonymous volume to reuse."""
-        deployment, generation = names.deployment_of(slot), self.next_volume_generation(slot)
+        deployment = names.deployment_of(slot)
+        generation = self.next_volume_generation(slot)
         while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
             generation += 1
         name = _image_volume_name(slot, path, generation)

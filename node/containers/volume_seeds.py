@@ -41,7 +41,9 @@ class VolumeSeeder:
     """Seeds volumes through one Podman API socket; ``lock`` is shared by all its seeders."""
 
     def __init__(self, api: PodmanApi, decrypt: DecryptNamedSecrets, lock: Lock) -> None:
-        self._api, self._decrypt, self._lock = api, decrypt, lock
+        self._api = api
+        self._decrypt = decrypt
+        self._lock = lock
 
     def seed_missing_volumes(
         self, replica: Replica, image: str, store: LayerStore | None = None
@@ -74,7 +76,8 @@ class VolumeSeeder:
         volumes = []
         for volume in listing.deployment_volumes():
             stored = listing.podman[volume.podman_volume_name]
-            given, current = (stored.labels or {}).get(SEED_LABEL, ""), ""
+            given = (stored.labels or {}).get(SEED_LABEL, "")
+            current = ""
             if (folder := seeds.get((volume.deployment, volume.volume))) is not None:
                 with suppress(EdgeError):  # its secrets have not arrived
                     contents = self._contents(volume.deployment, folder)

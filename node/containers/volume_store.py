@@ -76,7 +76,8 @@ class VolumeStore:
     def import_empty_image(self) -> None:
         """Make sure that `EMPTY_IMAGE` is in Podman's store."""
         if not self._api.exists(f"/images/{EMPTY_IMAGE}"):
-            query, archive = {"reference": EMPTY_IMAGE}, container_spec.TAR_END_OF_ARCHIVE
+            query = {"reference": EMPTY_IMAGE}
+            archive = container_spec.TAR_END_OF_ARCHIVE
             self._api.send_request(PodmanRequest("POST", "/images/import", query, archive))
 
     def _pin(self, volume: ImageVolume) -> None:

@@ -88,7 +88,8 @@ class Agent:
     def __post_init__(self) -> None:
         """Restore the state from disk."""
         self.intake = DocumentVerifier(ledger=self.device.ledger)
-        store, emit = self.device.store, self.emit_event
+        store = self.device.store
+        emit = self.emit_event
         self.receiver = DocumentReceiver(device=self.device, intake=self.intake, emit=emit)
         self.image_ids = ImageIdCache(store.folder)
         self.assigned = {place.slot: place for place in store.read_assigned_replicas()}
@@ -144,7 +145,8 @@ class Agent:
         """
         self._load_revisions()
         self.rollouts.save_peer_health()
-        ledger, me = self.ledger, self.device.identity.device
+        ledger = self.ledger
+        me = self.device.identity.device
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return
         policy = self._rollback_policy()
@@ -194,7 +196,8 @@ class Agent:
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
         """Replace the assigned replicas, and log every rollback."""
-        before, self.assigned = self.assigned, places
+        before = self.assigned
+        self.assigned = places
         self._load_revisions()
         for slot, place in places.items():
             previous = before.get(slot, place).version
@@ -228,16 +231,19 @@ class Agent:
 
     def device_status(self) -> DeviceStatus:
         """Return this device's site, labels and scheduling state, without failover decisions."""
-        cached, ledger = self._status_cache, self.ledger
+        cached = self._status_cache
+        ledger = self.ledger
         if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
-            me, name = self.device.identity.device, self.device.name
+            me = self.device.identity.device
+            name = self.device.name
             status = assigned.device_status(ledger, me, name, self.facts)
             cached = self._status_cache = (ledger.revision, self.facts, status)
         return cached[2]
 
     def _rollback_policy(self) -> RollbackPolicy:
         """Build the rollback policy from placement limits, failover state and health results."""
-        ownership, gates = self.site_decision.ownership, self.rollouts.revision_change_conditions()
+        ownership = self.site_decision.ownership
+        gates = self.rollouts.revision_change_conditions()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
         limits = PlacementRules(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
@@ -263,7 +269,8 @@ class Agent:
 
     def _with_site_conditions(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
         """Apply what failover, a reboot and the state of their data require of the replicas."""
-        site, deployments = self.site_decision, self.ledger.deployments
+        site = self.site_decision
+        deployments = self.ledger.deployments
         new = (
             e
             for e in replicas
@@ -338,7 +345,8 @@ class Agent:
         return self.observed.has_images(replica, self.facts.architecture)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
-        secrets, proved = self.device.secret_versions(), self.rollouts.bake.state.proved
+        secrets = self.device.secret_versions()
+        proved = self.rollouts.bake.state.proved
         wanted = [each for each in places if not self.receiver.pending_stops.is_stopped(each)]
         replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved)
         replicas = desired_replicas.substitute_labels(replicas, self.device_status())
@@ -391,7 +399,8 @@ class Agent:
         return blocked != self.blocked_by
 
     def _clear_cache(self) -> None:
-        self._desired, self._standbys = None, None
+        self._desired = None
+        self._standbys = None
 
     def active_deployments(self) -> tuple[str, ...]:
         """Return the names of all existing deployments, even those that are corrupt on disk."""
@@ -408,7 +417,8 @@ class Agent:
 
         Their containers are left unchanged until the hub has resent the deployment.
         """
-        ledger, missing = self.ledger, self.device.store.missing
+        ledger = self.ledger
+        missing = self.device.store.missing
         if ledger.is_revoked(self.device.identity.device):
             return {}
         return {
@@ -422,7 +432,8 @@ class Agent:
         """Load the newest revisions, the running ones and the rollback targets."""
         places = (*self.assigned.values(), *self.rollback_targets())
         used = [(each.deployment, each.version) for each in places]
-        newest, read = self.ledger.deployments, self._read_revision
+        newest = self.ledger.deployments
+        read = self._read_revision
         self.revisions = desired_replicas.load_revisions(newest, used, self.revisions, read)
         self._clear_cache()
 

@@ -106,8 +106,10 @@ def failover_candidate_replicas(
 
 
 def _taken_over(slot: str, term: int, rules: PlacementRules) -> ReplicaPlace:
-    name, workload = deployment_of(slot), workload_of(slot)
-    newest, status = rules.deployments.get(name), rules.device
+    name = deployment_of(slot)
+    workload = workload_of(slot)
+    newest = rules.deployments.get(name)
+    status = rules.device
     version = 0
     if newest is not None:
         planned = status.planned.get(slot)  # the only source for a replica without failover
@@ -143,7 +145,8 @@ def _check_offer(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> Refused | revision_rules.RevisionDecision:
     """Check whether the hub may assign this revision of a replica to this device."""
-    newest, gates = rules.deployments.get(place.deployment), rules.device.rollout_gates
+    newest = rules.deployments.get(place.deployment)
+    gates = rules.device.rollout_gates
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
         return limits.refuse_placement(place, problem)
@@ -195,7 +198,8 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
 
     If the hub never learned of the takeover, this device may get no assignment that omits it.
     """
-    newest, signed = rules.deployments[place.deployment], rules.deployment_for_replica(place)
+    newest = rules.deployments[place.deployment]
+    signed = rules.deployment_for_replica(place)
     workload = limits.workload_of_replica(place, signed) if signed else None
     if workload is None or workload.failover == "none" or place.term <= 1:
         return False
@@ -244,7 +248,8 @@ def _refuse_removal(place: ReplicaPlace) -> Refused:
 
 def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceStatus:
     """Return the device's site, labels and scheduling state, from its verified documents."""
-    node, approval = ledger.nodes.get(me), ledger.word_on(me)
+    node = ledger.nodes.get(me)
+    approval = ledger.word_on(me)
     return DeviceStatus(
         name=name,
         site=approval.site if approval else "",

@@ -98,7 +98,8 @@ class DesiredState(Struct, frozen=True, kw_only=True):
 
 def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     """Return the replicas to run, after applying assignment, failover and rollback."""
-    limits, site = inputs.rollback_policy.limits, inputs.site
+    limits = inputs.rollback_policy.limits
+    site = inputs.site
     validated = assigned.apply_replica_assignment(inputs.places, inputs.assignment, limits)
     offered = frozenset(validated.places)
     given_up = frozenset(site.ownership.ours) & inputs.places.keys() - offered
@@ -125,7 +126,8 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
 
 
 def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
-    revisions, observed = inputs.rollback_policy.limits.revisions, inputs.observed
+    revisions = inputs.rollback_policy.limits.revisions
+    observed = inputs.observed
     may_have_volumes = observed.has_image_volumes(place.slot) or not observed.is_complete
     if may_have_volumes and desired_replicas.stops_for_image_volumes(place, revisions):
         return False
@@ -134,7 +136,8 @@ def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
 
 def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     """Return whether an update stops a replica and so counts against the disruption budget."""
-    bake, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
+    bake = inputs.rollback_policy.bake
+    limits = inputs.rollback_policy.limits
     current = inputs.places.get(place.slot)
     change = RevisionChange(
         place=place,

@@ -8,7 +8,8 @@ from edge.trust import Ledger
 
 def may_run_on(device: str, workload: Workload, ledger: Ledger) -> bool:
     """Return whether a device's approved site and labels, and its facts, allow a workload."""
-    approval, plan = ledger.word_on(device), ledger.plan
+    approval = ledger.word_on(device)
+    plan = ledger.plan
     site, labels = (approval.site, dict(approval.labels)) if approval else ("", {})
     for each in plan.members if plan else ():
         if each.device == device and each.facts is not None:

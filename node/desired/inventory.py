@@ -60,7 +60,8 @@ def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool
 
 def has_enrolment_records(member: SiteMember, ledger: Ledger) -> bool:
     """Return whether a neighbour's enrolment records are stored; a revoked device needs none."""
-    enrolled, node = ledger.members.get(member.device), ledger.nodes.get(member.device)
+    enrolled = ledger.members.get(member.device)
+    node = ledger.nodes.get(member.device)
     if ledger.is_revoked(member.device):
         return True
     if enrolled is None or enrolled.member.version < member.member_version:

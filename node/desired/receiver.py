@@ -56,7 +56,8 @@ class DocumentReceiver:
             # The hub may have sent secrets before it learned that they were deleted.
             self.needs_resend |= self.device.store.lacks_deployment_secrets(accepted.document)
             if self._has_foreign_secret and isinstance(accepted.document, documents.Deployment):
-                self.needs_resend, self._has_foreign_secret = True, False
+                self.needs_resend = True
+                self._has_foreign_secret = False
         return received, bool(new)
 
     def record_store_error(self, error: StoreError) -> None:

@@ -148,7 +148,8 @@ def _can_fail_over(workload: Workload, slot: str) -> bool:
 
 
 def _view(ledger: Ledger, member: SiteMember) -> NodeView:
-    node, approval = ledger.nodes.get(member.device), ledger.word_on(member.device)
+    node = ledger.nodes.get(member.device)
+    approval = ledger.word_on(member.device)
     labels = approval.labels if approval else {}
     view = NodeView(
         name=NodeName(member.name),
@@ -204,7 +205,8 @@ class SiteConfig(Struct, kw_only=True):
         source = (ledger.revision, frozenset(self.revisions()))
         if source == self._source:
             return
-        plan, site = ledger.plan, ledger.site_of(ledger.me)
+        plan = ledger.plan
+        site = ledger.site_of(ledger.me)
         self.roster = mesh_member_list(ledger, plan, site, self.port)
         self.nodes = devices_for_placement(ledger, plan)
         slots = plan.slots if plan else ()
@@ -213,7 +215,9 @@ class SiteConfig(Struct, kw_only=True):
         self.has_plan = plan is not None
         named = (each.device for each in plan.members) if plan else ()
         self.listed = frozenset(each for each in named if not ledger.is_revoked(each))
-        self._known, self._asked, self._movable = {}, frozenset(), {}
+        self._known = {}
+        self._asked = frozenset()
+        self._movable = {}
         self._source = source
 
     def filter_movable_replicas(self, slots: Iterable[str]) -> Mapping[Slot, MovableReplica]:

@@ -68,7 +68,8 @@ def _is_ready(
     observed: ObservedState,
 ) -> bool:
     """Return whether all local replicas of a workload meet a condition in a revision."""
-    key, statuses = (deployment.name, needed.name), {e.slot: e for e in observed.statuses}
+    key = (deployment.name, needed.name)
+    statuses = {e.slot: e for e in observed.statuses}
     running = {each.slot for each in observed.containers if each.is_running}
     local = [each for each in places.values() if (each.deployment, each.workload) == key]
     return bool(local) and all(

@@ -95,7 +95,8 @@ class DocumentVerifier(Struct, kw_only=True):
         Replicas already in ``statuses`` are skipped. Without this, the operator would not
         learn why one device refuses a revision that all others accept.
         """
-        assignment, reported = self.ledger.assignment, {each.slot for each in statuses}
+        assignment = self.ledger.assignment
+        reported = {each.slot for each in statuses}
         return tuple(
             ReplicaStatus(
                 slot=each.slot,

@@ -85,7 +85,8 @@ class VolumeInventory:
     ) -> None:
         """Load the last inventory from the state folder."""
         self._path = folder / VOLUME_USAGE_FILE
-        self._list_volumes, self._on_removed = list_volumes, on_removed
+        self._list_volumes = list_volumes
+        self._on_removed = on_removed
         self._known: tuple[VolumeStatus, ...] | None = None
         self._listed: tuple[object, float] | None = None
         with suppress(StoreError, msgspec.MsgspecError):

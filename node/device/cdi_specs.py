@@ -96,7 +96,9 @@ def _scan_yaml(text: str) -> dict[str, object]:
     """Return the top-level scalars of a YAML document, and those of each item of ``devices``."""
     fields: dict[str, object] = {}
     devices: list[dict[str, str]] = []
-    section, dash_column, key_column = "", 0, 0
+    section = ""
+    dash_column = 0
+    key_column = 0
     for line in text.splitlines():
         entry = _YAML_ENTRY.match(re.sub(r"(?:^|\s)#.*", "", line).rstrip())
         assert entry  # noqa: S101 - every part of the pattern is optional
@@ -108,7 +110,8 @@ def _scan_yaml(text: str) -> dict[str, object]:
         elif section == "devices":
             if dash and (not devices or len(indent) == dash_column):
                 devices.append({})
-                dash_column, key_column = len(indent), 0
+                dash_column = len(indent)
+                key_column = 0
             if key and devices and key_column in {0, len(indent + dash)}:
                 key_column = len(indent + dash)
                 devices[-1][key] = value

@@ -34,7 +34,8 @@ class CdiWatcher:
         podman_info: Callable[[], Awaitable[Mapping[str, Any]]],
         folders: tuple[str, ...] = SPEC_FOLDERS,
     ) -> None:
-        self._podman_info, self._folders = podman_info, folders
+        self._podman_info = podman_info
+        self._folders = folders
         self._files: dict[str, tuple[int, ...]] = {}
         self._read_at = 0.0
         self.names: tuple[str, ...] = ()
@@ -53,7 +54,8 @@ class CdiWatcher:
         version = str((info.get("version") or {}).get("Version") or "")
         before = self.names, self.problems
         self.names, self.problems = await asyncio.to_thread(_read_specs, files, version)
-        self._files, self._read_at = files, now
+        self._files = files
+        self._read_at = now
         return (self.names, self.problems) != before
 
     def add_to_facts(self, facts: Facts) -> Facts:
@@ -95,7 +97,8 @@ def _file_problem(path: Path) -> str:
 def _read_specs(paths: Iterable[str], version: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     from node.device import cdi_specs  # noqa: PLC0415 - saves memory
 
-    texts, problems = {}, []
+    texts = {}
+    problems = []
     for path in sorted(paths):
         try:
             if problem := _file_problem(Path(path)):

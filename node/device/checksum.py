@@ -31,7 +31,8 @@ def read_and_verify(path: Path, *, at_most: int) -> bytes | None:
     data = files.read(path, at_most=at_most + TRAILER_BYTES)
     if data is None:
         return None
-    content, trailer = data[:-TRAILER_BYTES], data[-TRAILER_BYTES:]
+    content = data[:-TRAILER_BYTES]
+    trailer = data[-TRAILER_BYTES:]
     if trailer != _trailer(content):
         raise StoreError(f"cannot use {path}: it is damaged")
     return content

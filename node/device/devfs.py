@@ -121,7 +121,8 @@ class HotplugWatcher:
         if self._times and all(_mtime(path) == at for path, at in self._times.items()):
             return False
         self._times = {path: _mtime(path) for path in _folders(str(self.root))}
-        before, self._names = self._names, list_devices(self.root)
+        before = self._names
+        self._names = list_devices(self.root)
         return before != self._names
 
 

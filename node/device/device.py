@@ -89,7 +89,8 @@ class Device(Struct, frozen=True, kw_only=True):
 
         ``versions`` is keyed by full name. The default is the newest version.
         """
-        full, wanted = {name: f"{deployment}/{name}" for name in sorted(names)}, versions or {}
+        full = {name: f"{deployment}/{name}" for name in sorted(names)}
+        wanted = versions or {}
         return {name: self.decrypt_secret(each, wanted.get(each, 0)) for name, each in full.items()}
 
     def registry_credentials(
@@ -195,7 +196,8 @@ def has_enrolled(folder: Path) -> bool:
 
 def _pin_fleet(folder: Path, join: JoinFile) -> None:
     """Bind the state folder to the join file's fleet, which cannot change after enrolment."""
-    pinned, offered = read_anchor(folder), (join.fleet, join.root)
+    pinned = read_anchor(folder)
+    offered = (join.fleet, join.root)
     if not has_enrolled(folder):
         if pinned != offered:
             files.write(folder / TRUST_ANCHOR_FILE, f"{join.fleet} {join.root}\n".encode())

@@ -46,11 +46,13 @@ def image_pull_problem(
     if disk_problem := disk_shortage_message(space, image, needed):
         return disk_problem
     if workload.resources.memory > space.memory_total:
-        limit, total = _mib(workload.resources.memory), _mib(space.memory_total)
+        limit = _mib(workload.resources.memory)
+        total = _mib(space.memory_total)
         problem = f"its memory limit is {limit}, but this device has only {total}"
         return f"cannot run {workload.name}: {problem}; lower resources.memory"
     if space.memory_available < MEMORY_RESERVE:
-        free, reserve = _mib(space.memory_available), _mib(MEMORY_RESERVE)
+        free = _mib(space.memory_available)
+        reserve = _mib(MEMORY_RESERVE)
         problem = f"only {free} of memory are free, but unpacking the image needs {reserve}"
         return f"cannot pull {image.reference}: {problem}"
     return ""

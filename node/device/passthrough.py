@@ -51,7 +51,8 @@ def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices
             fields["devices"].append({"path": entry})
             fields["selinux_opts"] = ["disable"]  # a spec mounts the host's driver libraries
             continue
-        requested, device = device_files.parse_mapping(entry), resolved.get(entry)
+        requested = device_files.parse_mapping(entry)
+        device = resolved.get(entry)
         groups |= {node.group for node in device.nodes} if device else set()
         if device and (device.is_folder or ":" in device.path + requested.inside):
             fields["mounts"].append(_mount(device, requested))

@@ -77,7 +77,9 @@ class StateStore:
         Raises `Damaged` if the signatures on the fleet's key lists do not lead back to its root
         key.
         """
-        self.damaged, self.repaired, self.missing = [], [], set()
+        self.damaged = []
+        self.repaired = []
+        self.missing = set()
         self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
@@ -101,7 +103,8 @@ class StateStore:
         """
         written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
         for verdict in written:
-            path, copy = self._path(verdict.document), compatible.embedded_copy(verdict.document)
+            path = self._path(verdict.document)
+            copy = compatible.embedded_copy(verdict.document)
             if copy:  # after a power cut, `load` restores the copy from the full revision
                 files.write(self.revisions / path.name, verdict.envelope)
             self._write(path, copy or verdict.envelope, ledger)
@@ -300,7 +303,8 @@ class StateStore:
         full = self._full_path(path)
         if full == path:
             return False
-        verdict, stored = judge(_content(full), ledger, None), _content(path)
+        verdict = judge(_content(full), ledger, None)
+        stored = _content(path)
         copy = b"" if isinstance(verdict, Refused) else compatible.embedded_copy(verdict.document)
         other = judge(stored, ledger, None) if stored != copy else None
         if isinstance(other, Accepted) and not compatible.is_copy(other.document):

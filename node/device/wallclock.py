@@ -22,5 +22,6 @@ class ClockJumpDetector(Struct):
 
         ``wall`` is seconds since the epoch; ``since_boot`` is CLOCK_BOOTTIME.
         """
-        previous, self.offset = self.offset, wall - since_boot
+        previous = self.offset
+        self.offset = wall - since_boot
         return self.offset - previous if abs(self.offset - previous) > JUMP_THRESHOLD else 0.0

@@ -46,7 +46,8 @@ class Reserve:
 
     def refill(self) -> None:
         """Add the missing parts, as far as there is room."""
-        total, complete = self.read_stats().total, self.parts()
+        total = self.read_stats().total
+        complete = self.parts()
         part = rules.part_size(total)
         for number in range(rules.part_count(total)):
             folder = self._folder / str(number)

@@ -14,7 +14,8 @@ from node.device.disk_space import DISK_RESERVE
 RESERVE_PARTS = 8
 LAST_PARTS = 3
 """Parts kept for a daemon start or a replica's stop, because a host process may take the rest."""
-MIN_PART_BYTES, MAX_PART_BYTES = 256 * KIB, 4 * MIB
+MIN_PART_BYTES = 256 * KIB
+MAX_PART_BYTES = 4 * MIB
 MAX_PART_INODES = 128
 """Podman needs about 30 inodes to create and start a container."""
 DISK_PER_PART = 128
@@ -136,7 +137,8 @@ def describe_problem(
     node: str, path: str, disk: DiskStats, consumers: Collection[Consumer], growing: Collection[str]
 ) -> tuple[str, str]:
     """Return the summary and the advice for a full disk; ``growing`` holds consumers' titles."""
-    total, available = disk.total, disk.available
+    total = disk.total
+    available = disk.available
     lacks_inodes = available.inodes * total.size < available.size * total.inodes
 
     def amount(space: Space) -> int:

@@ -39,7 +39,8 @@ def measure_consumers(
     locations = [*_host_paths(writers), *_logs(state / "logs", slots)]
     if store is not None:
         locations += [*_volumes(store, writers), *_layers(store, slots)]
-    device, skipped = disk.stat().st_dev, {str(state), str(store)}
+    device = disk.stat().st_dev
+    skipped = {str(state), str(store)}
     return [each._replace(used=_measure(paths, device, skipped)) for each, paths in locations]
 
 

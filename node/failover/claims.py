@@ -60,10 +60,8 @@ def encode(claim: OwnershipClaim) -> bytes:
     The field ``ended`` is omitted if it is 0, because Tutti's first release cannot read it. Only
     jobs set it, and that release does not run jobs.
     """
-    state, running_for = (
-        CLAIMED_REPLICA_STATES.index(claim.state),
-        float(round(claim.running_for, 1)),
-    )
+    state = CLAIMED_REPLICA_STATES.index(claim.state)
+    running_for = float(round(claim.running_for, 1))
     body = (claim.term, claim.version, state, claim.is_healthy, running_for)
     if claim.is_offered:
         return msgspec.msgpack.encode((*body, claim.ended, True))
@@ -113,6 +111,7 @@ class ReplicaOwnershipAnnouncer(Struct):
         # Ignore the running time, which is the only field that changes constantly.
         stable = {slot: encode(replace(current[slot], running_for=0.0)) for slot in sorted(current)}
         changed = [slot for slot, body in stable.items() if self._sent.get(slot) != body]
-        self._sent, self._recipients = stable, alive
+        self._sent = stable
+        self._recipients = alive
         to_send = [*stable] if has_new_peer else changed
         return gone | {slot: encode(current[slot]) for slot in to_send}

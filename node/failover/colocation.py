@@ -32,7 +32,8 @@ def run_grouped_failover(
         return failover.step(inputs, now)
     ownership = failover.ownership
     others = frozenset(slot for slots in groups.values() for slot in slots[1:])
-    versions, ended = _only(ownership.versions, others), _only(ownership.ended, others)
+    versions = _only(ownership.versions, others)
+    ended = _only(ownership.ended, others)
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)

@@ -168,7 +168,8 @@ class ConflictResolver(Struct, kw_only=True):
         This happens if the recorded owner gave the replica up, or died, before that device saw its
         claim. Both must have been in their state for a while, so that their gossip is current.
         """
-        owner, peers = self.ownership.owners.get(slot), self.snapshot.view.peers
+        owner = self.ownership.owners.get(slot)
+        peers = self.snapshot.view.peers
         reachable = [each.device for each in holding if self._is_reachable(each.device)]
         if owner is None or owner.device not in peers or len(reachable) != 1:
             return []
@@ -292,7 +293,8 @@ class ConflictResolver(Struct, kw_only=True):
         is_requested = all(self.snapshot.peer_name(each.device) == target for each in rivals)
         if self.now - lost_at < REASSIGNMENT_WAIT and not is_requested:
             return False
-        term, revision = self.ownership.current_term(slot), self.snapshot.local_state(slot).version
+        term = self.ownership.current_term(slot)
+        revision = self.snapshot.local_state(slot).version
         if not all(each.term > term and each.version > revision > 0 for each in rivals):
             return False
         if self.ownership.awaited.get(slot, (0, 0.0))[0] != revision:

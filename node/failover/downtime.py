@@ -121,9 +121,11 @@ class DowntimeTracker(Struct, kw_only=True):
 
     def update(self, view: MeshView, now: float, *, are_replicas_healthy: bool) -> None:
         """Record new and withdrawn notices, and expire old ones."""
-        notices, deadlines = dict(self.saved.notices), {}
+        notices = dict(self.saved.notices)
+        deadlines = {}
         for device, peer in view.peers.items():
-            gossiped, known = read_gossip(view, device).notice, notices.get(device)
+            gossiped = read_gossip(view, device).notice
+            known = notices.get(device)
             is_settled = peer.state == "alive" and now - peer.since >= GOSSIP_SETTLE_TIME
             if gossiped and (known is None or known.id != gossiped.id):
                 notices[device] = gossiped

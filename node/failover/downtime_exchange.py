@@ -27,7 +27,10 @@ class DowntimeExchange:
         self, agent: Agent, mesh: GossipSender, store: FailoverStore, failover: FailoverStateMachine
     ) -> None:
         """Restore the saved notices."""
-        self._agent, self._mesh, self._store, self._failover = agent, mesh, store, failover
+        self._agent = agent
+        self._mesh = mesh
+        self._store = store
+        self._failover = failover
         notices, timers = store.read_downtime()
         self.tracker = DowntimeTracker(
             me=failover.me,
@@ -37,7 +40,8 @@ class DowntimeExchange:
         self.inputs = FailoverInput(view=MeshView(at=NEVER_TIMESTAMP), movable={}, nodes={})
         """The input of the last failover step."""
         self._written = (self.tracker.saved, self.tracker.timers)
-        self._announced, self._writes = b"", TokenBucket(WRITE_RATE_LIMIT)
+        self._announced = b""
+        self._writes = TokenBucket(WRITE_RATE_LIMIT)
         if self.tracker.saved.purpose == "reboot" and self.tracker.timers.has_begun_this_boot:
             self.tracker.end()  # only the daemon has restarted, and the operator's call is lost
 
@@ -58,7 +62,8 @@ class DowntimeExchange:
                 self._store.write_downtime(notices, msgspec.json.encode(timers))
             except StoreError as error:
                 self._agent.emit_event("failed", "store", str(error))
-        body, before = self.tracker.gossip, self._announced
+        body = self.tracker.gossip
+        before = self._announced
         self._announced = body
         if body and body != before:
             self._mesh.announce(DOWNTIME_GOSSIP_KEY, body)
@@ -79,7 +84,8 @@ class DowntimeExchange:
 
         ``stuck`` are the replicas whose data cannot move.
         """
-        ownership, me = self._failover.ownership, self._failover.me
+        ownership = self._failover.ownership
+        me = self._failover.me
         inputs = msgspec.structs.replace(self.inputs, held=self.inputs.held | stuck)
         is_starting = inputs.view.at < self._failover.started_at + NEVER_SEEN_PEER_TIMEOUT
         states = {"alive", "suspect", "unknown"} if is_starting else {"alive", "suspect"}

@@ -49,7 +49,8 @@ def find_takers(
     loads = takeover_order.loads_by_device(owners, inputs.movable)
     groups = find_colocation_groups(inputs.movable).values()
     skipped = inputs.held.union(*(slots[1:] for slots in groups))
-    available, takers = frozenset(candidates) - inputs.in_downtime, {}
+    available = frozenset(candidates) - inputs.in_downtime
+    takers = {}
     for slot, replica in sorted(inputs.movable.items()):
         is_known_to_site = slot in inputs.planned or not inputs.has_plan
         if owners.get(slot) == me and slot not in skipped and is_known_to_site:

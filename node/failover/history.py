@@ -52,7 +52,8 @@ class HistoryTracker(Struct, kw_only=True):
 
     def update(self, inputs: FailoverInput, ownership: OwnershipTable) -> None:
         """Record the neighbours' announcements, and forget removed replicas."""
-        known, durable = {}, {}
+        known = {}
+        durable = {}
         for slot, replica in inputs.movable.items():
             old = self.known.get(slot, NO_HISTORY)
             new = _updated_history(old, inputs, ownership, slot)

@@ -217,7 +217,8 @@ class FailoverLoop:
         Most wake-ups are only for leases, and this is cheaper than `step`, which examines every
         replica.
         """
-        now, leasing = self.clock(), self.failover.leasing
+        now = self.clock()
+        leasing = self.failover.leasing
         self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
         held = leasing.held_leases(now)
         is_same = held.keys() == self.outcome.leases.keys()
@@ -240,7 +241,8 @@ class FailoverLoop:
         self._update_roster()
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
-        view, observed = self.mesh.view, self.agent.observed
+        view = self.mesh.view
+        observed = self.agent.observed
         recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
@@ -296,7 +298,8 @@ class FailoverLoop:
         """Keep replicas from running without their data, even if a decision cannot be saved."""
         if self.data is None:
             return
-        old, new = self.agent.site_decision, self.data.decision
+        old = self.agent.site_decision
+        new = self.data.decision
         data = replace(old.data, waits=new.waits, stops=new.stops)
         if data != old.data:
             self._apply_to_agent(replace(old, data=data))
@@ -371,13 +374,12 @@ class FailoverLoop:
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and replicas for ``edge-node status``."""
-        view, now = self.mesh.view, self.clock()
+        view = self.mesh.view
+        now = self.clock()
         names = {each.device: each.name for each in view.peers.values()}
         names[self.failover.me] = self.agent.device.name
-        owners, stuck = (
-            self.failover.ownership.owners,
-            self.data.stuck if self.data else frozenset(),
-        )
+        owners = self.failover.ownership.owners
+        stuck = self.data.stuck if self.data else frozenset()
         boot_waits = dict.fromkeys(self._power_cuts.waiting, BOOT_WAIT_REASON)
         outcome = replace(self.outcome, waits={**boot_waits, **self.outcome.waits})
         return {
@@ -398,8 +400,11 @@ class FailoverLoop:
 
     def _site_decision(self) -> FailoverDecision:
         """Return the last failover result in the form that the container reconciler needs."""
-        outcome, me, ownership = self.outcome, self.failover.me, self.failover.ownership
-        owners, data = ownership.owners.items(), self.data.decision if self.data else DataDecision()
+        outcome = self.outcome
+        me = self.failover.me
+        ownership = self.failover.ownership
+        owners = ownership.owners.items()
+        data = self.data.decision if self.data else DataDecision()
         standby = sorted({*outcome.standby, *map(Slot, data.standby - self.agent.assigned.keys())})
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
@@ -439,8 +444,10 @@ class FailoverLoop:
         return not any(e in self.outcome.owned or self._local_replica(e).is_running for e in slots)
 
     def _build_input(self, view: MeshView) -> FailoverInput:
-        agent, config = self.agent, self.site_config
-        offered, status = agent.hub_assigned_replica_ids(), agent.device_status()
+        agent = self.agent
+        config = self.site_config
+        offered = agent.hub_assigned_replica_ids()
+        status = agent.device_status()
         owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
         movable = config.filter_movable_replicas({*config.planned, *offered, *owned})
         is_active = status.scheduling == "active"
@@ -465,7 +472,8 @@ class FailoverLoop:
         )
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
-        local, now = self.agent.observed, self.clock()
+        local = self.agent.observed
+        now = self.clock()
         running = [e for e in local.containers if e.slot == slot and e.is_running]
         starts = (process_start_time(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)

@@ -100,7 +100,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         Always False for an at-most-once (``strict``) replica, because an interrupted start may have
         launched its container.
         """
-        node, movable = self.nodes.get(me), self.movable.get(slot)
+        node = self.nodes.get(me)
+        movable = self.movable.get(slot)
         if node is None or movable is None or movable.workload.failover == "strict":
             return False
         return bool(node.trouble) and not self.local_state(slot).is_healthy

@@ -160,7 +160,8 @@ class FailoverService:
 
     def peer_hub_proxy_addresses(self) -> tuple[Address, ...]:
         """Return the hub proxy addresses of neighbours that reach the broker."""
-        view, folder = self.mesh.view, self.agent.device.store.folder
+        view = self.mesh.view
+        folder = self.agent.device.store.folder
         addresses = (
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
@@ -238,7 +239,8 @@ class FailoverService:
         member = ledger.members.get(device)
         if member is None or self._outbox.full():
             return
-        to, me = NodeName(member.member.name), NodeName(self.agent.device.name)
+        to = NodeName(member.member.name)
+        me = NodeName(self.agent.device.name)
         topic = topics.mesh(FleetName(ledger.fleet), to, me)
         self._outbox.put_nowait((topic, datagram))
 

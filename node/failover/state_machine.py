@@ -210,7 +210,8 @@ class FailoverStateMachine:
                 # Voters remember a former owner, and grant only a higher term.
                 self.ownership.raise_term(slot, term + 1)
         leased = frozenset(self.leasing.held_leases(now))
-        me, ownership = self.me, self.ownership
+        me = self.me
+        ownership = self.ownership
         resolver = ConflictResolver(
             me=me, ownership=ownership, snapshot=inputs, claimed=claimed, now=now, leased=leased
         )
@@ -291,7 +292,8 @@ class FailoverStateMachine:
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
         isolation = takeover_order.network_partition_state(inputs.view)
         events = self._isolation_events(inputs, isolation, bool(rankings))
-        reported, self._unschedulable = self._unschedulable, {}
+        reported = self._unschedulable
+        self._unschedulable = {}
         rechecked_at = inputs.view.reconnected_at + takeover_order.RECONNECT_TAKEOVER_DELAY
         for slot, ranking in sorted(rankings.items()):
             since = max(self._orphans[slot], rechecked_at)
@@ -333,7 +335,8 @@ class FailoverStateMachine:
         self, inputs: FailoverInput, now: float
     ) -> tuple[list[OutgoingLeaseMessage], dict[Slot, str]]:
         """Acquire and renew the leases of this device's at-most-once (``strict``) replicas."""
-        strict, wanted = self._strict_slots(inputs), {}
+        strict = self._strict_slots(inputs)
+        wanted = {}
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
@@ -405,7 +408,8 @@ class FailoverStateMachine:
         is_unclaimed = self._is_unclaimed(inputs, slot, owner.device, now)
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
         # A device that moves its data offers the replicas that have none.
-        node, group = inputs.nodes.get(owner.device), inputs.movable[slot].workloads
+        node = inputs.nodes.get(owner.device)
+        group = inputs.movable[slot].workloads
         is_drained_owner = (
             node is not None
             and is_drained(inputs, owner.device)
@@ -512,7 +516,8 @@ class FailoverStateMachine:
         if is_isolated == self._is_isolated:
             return []
         self._is_isolated = is_isolated
-        reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
+        reached = inputs.view.reachable_count + 1
+        site = len(inputs.view.peers) + 1
         suspended = f"failover suspended: only {reached} of {site} devices are reachable"
         text = suspended if is_isolated else "failover is allowed again"
         return [FailoverEvent(kind="brake", subject="site", text=text)]

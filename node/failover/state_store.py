@@ -20,8 +20,10 @@ from node.lease.protocol import LeaseVote
 
 STATE_FILE = "failover.json"
 LEASE_VOTES_FILE = "promises.json"
-DOWNTIME_FILE, DOWNTIME_TIMERS_FILE = "downtime.json", "downtime-timers.json"
-REPLICATION_FILE, HISTORY_FILE = "replication.json", "replication-history.json"
+DOWNTIME_FILE = "downtime.json"
+DOWNTIME_TIMERS_FILE = "downtime-timers.json"
+REPLICATION_FILE = "replication.json"
+HISTORY_FILE = "replication-history.json"
 LEASE_VOTES_MAX_BYTES = MIB  # bytes
 
 

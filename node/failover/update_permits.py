@@ -90,7 +90,8 @@ class UpdatePermitExchange(Struct, kw_only=True):
         self, inputs: PermitExchangeInput, messages: list[PeerMessage], now: float
     ) -> PermitExchangeResult:
         """Ask for permission to update local replicas, and answer the neighbours' requests."""
-        before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
+        before = self.permits.outcome
+        previous_waits = self.wait_reasons_by_replica
         updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
         ready = dict(update for update in updates if self.agent.is_update_ready(*update))
         self.permits.set_pending_updates(ready)
@@ -109,7 +110,8 @@ class UpdatePermitExchange(Struct, kw_only=True):
         )
 
     def _permit_input(self, inputs: PermitExchangeInput) -> UpdatePermitInput:
-        deployments, places = self.agent.ledger.deployments, self.agent.assigned
+        deployments = self.agent.ledger.deployments
+        places = self.agent.assigned
         return UpdatePermitInput(
             replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
             roster=inputs.site_config.roster,

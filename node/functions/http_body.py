@@ -9,7 +9,8 @@ from edge.model import MESSAGE_MAX
 
 MAX_CONTENT_LENGTH_DIGITS = 12
 """The longest Content-Length value that is parsed."""
-MAX_LINE_BYTES, MAX_TRAILERS = 1024, 32
+MAX_LINE_BYTES = 1024
+MAX_TRAILERS = 32
 METHODS_WITHOUT_BODY = frozenset({"GET", "DELETE"})
 CHUNK_SIZE_LINE = re.compile(rb"([0-9A-Fa-f]+)[ \t]*(;[^\r\n]*)?\r\n")
 CRLF = b"\r\n"

@@ -4,7 +4,8 @@ import re
 
 STATUS_PATTERN = re.compile(rb"[2-5][0-9][0-9]")
 """A final status. A client would keep waiting after a 1xx status."""
-OK, INTERNAL_SERVER_ERROR = 200, 500
+OK = 200
+INTERNAL_SERVER_ERROR = 500
 STATUSES_WITHOUT_BODY = frozenset({204, 205, 304})
 
 

@@ -61,7 +61,8 @@ class HttpTrigger:
         self._server = _Server(address, port, mark)
         self._server.serve = serve
         self._server.methods = methods or ("POST",)
-        loop, args = self._server.serve_forever, (SHUTDOWN_POLL_INTERVAL,)
+        loop = self._server.serve_forever
+        args = (SHUTDOWN_POLL_INTERVAL,)
         threading.Thread(target=loop, args=args, name="function", daemon=True).start()
 
     @property
@@ -105,7 +106,8 @@ class _Server(ThreadingHTTPServer):
             _require_mark(self.socket, self._mark)
         # The library would block on a DNS lookup of this host's name.
         TCPServer.server_bind(self)
-        self.server_name, self.server_port = "", self.server_address[1]
+        self.server_name = ""
+        self.server_port = self.server_address[1]
 
 
 def _require_mark(listening: socket.socket, mark: int) -> None:

@@ -109,8 +109,10 @@ class FunctionTriggers(Struct, kw_only=True):
             await self._serve_http(function)
 
     async def _listen(self, function: Replica, run: Run) -> None:
-        source, ledger = mqtt_trigger.parse_trigger_url(run.topic), self.agent.ledger
-        deployment, workload = function.deployment, function.workload.name
+        source = mqtt_trigger.parse_trigger_url(run.topic)
+        ledger = self.agent.ledger
+        deployment = function.deployment
+        workload = function.workload.name
         egress = partial(permissions.egress_policy, self.agent, function)
         decrypt = partial(self.agent.device.decrypt_secret, f"{deployment}/{run.password_secret}")
         access = BrokerAccess(
@@ -169,7 +171,9 @@ class FunctionTriggers(Struct, kw_only=True):
                 else:
                     return listeners[-1]
 
-        slot, workload, listeners = function.slot, function.workload, list[HttpTrigger]()
+        slot = function.slot
+        workload = function.workload
+        listeners = list[HttpTrigger]()
         try:
             if ports.http_trigger_service_port(workload):
                 listener = await listen(ANY_IPV4, 0, SERVERLESS_PACKET_MARK)
@@ -194,7 +198,8 @@ class FunctionTriggers(Struct, kw_only=True):
         self, function: Replica, message: TriggerMessage, *, is_async: bool
     ) -> tuple[int, bytes]:
         """Run the function for a message; return the HTTP status and response body."""
-        slot, job = function.slot, f"{function.deployment}/{function.workload.name}"
+        slot = function.slot
+        job = f"{function.deployment}/{function.workload.name}"
         try:
             number = self.runs.inbox(slot).put("", message.payload, message.request)
         except StoreError:
@@ -220,7 +225,8 @@ class FunctionTriggers(Struct, kw_only=True):
         if run.state != "done":
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
-        folder, workload = self.runs.outputs_folder, function.workload.name
+        folder = self.runs.outputs_folder
+        workload = function.workload.name
         read = partial(run_files.read_response, folder, function.deployment, name, workload)
         return http_response.build_response(name, read(run_files.STATUS_FILE), read())
 

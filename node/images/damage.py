@@ -45,7 +45,8 @@ class _Entry(msgspec.Struct, frozen=True):
 
 def check_image_integrity(store: Path, image_id: str) -> ImageDamage:
     """Check an image for corrupt files; a missing image counts as intact."""
-    layers, images = podman_store.stored_layers(store), podman_store.stored_images(store)
+    layers = podman_store.stored_layers(store)
+    images = podman_store.stored_images(store)
     if image_id not in images:
         return ImageDamage()
     chain = podman_store.layer_chain(images[image_id], layers)

@@ -148,7 +148,9 @@ class ImageCollector(Struct, kw_only=True):
         ``replicas`` includes the replicas that may fail over to this device, and ``present`` are
         the keys of their stored images. Unneeded partial downloads are deleted immediately.
         """
-        agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
+        agent = self.agent
+        replicas = tuple(replicas)
+        used = frozenset(used)
         usage = RetentionInput(
             replicas=replicas,
             places=(*agent.assigned.values(), *agent.rollback_targets()),

@@ -95,7 +95,8 @@ class ImagePuller(Struct, kw_only=True):
         changed = {image for image, (name, login) in failed if self.access(name) != login}
         for image in changed:
             del self._failed[image]
-        changed, self._retry_now = changed | self._retry_now, set()
+        changed = changed | self._retry_now
+        self._retry_now = set()
         return frozenset(changed)
 
     def retry_failed_pulls(self) -> None:
@@ -183,11 +184,13 @@ class ImagePuller(Struct, kw_only=True):
 
     def _publish_progress(self, request: ServeImageRequest) -> None:
         """Update a pull's progress message, rarely, because each change costs a status report."""
-        image, delay = request.image_id, PROGRESS_POLL_INTERVAL
+        image = request.image_id
+        delay = PROGRESS_POLL_INTERVAL
         text = self._waiting.get(image) or self.proxy.progress(request.id)
         key = image_keys.make_key(request.required_repository, image)
         if text and text != self.progress.get(key):
-            self.progress[key], delay = text, PROGRESS_INTERVAL
+            self.progress[key] = text
+            delay = PROGRESS_INTERVAL
             self.on_progress()
         self._schedule_progress(request, delay)
 

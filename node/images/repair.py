@@ -126,7 +126,8 @@ class ImageRepairer(Struct, kw_only=True):
 
     def _record_repair(self, image: str) -> None:
         """Save the time of this repair; raise if the last was less than a day ago."""
-        path, now = self.folder / REPAIR_HISTORY_FILE, self.clock()
+        path = self.folder / REPAIR_HISTORY_FILE
+        now = self.clock()
         try:
             content = checksum.read_and_verify(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
             known = msgspec.json.decode(content, type=dict[str, float])

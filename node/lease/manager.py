@@ -155,10 +155,12 @@ class LeaseManager(Struct, kw_only=True):
             holder.not_before = self._not_before(want.lease)
             if before is not None:
                 # A raised term continues the same ownership, so its promises still stand.
-                holder.until, holder.newest_note = before.until, before.newest_note
+                holder.until = before.until
+                holder.newest_note = before.newest_note
                 holder.not_before = before.not_before
             self.holders[slot] = holder
-        holder.lease, holder.backoff = want.lease, want.backoff
+        holder.lease = want.lease
+        holder.backoff = want.backoff
         return holder
 
     def _not_before(self, lease: float) -> float:

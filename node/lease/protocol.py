@@ -49,7 +49,8 @@ DENIED_RETRY_DELAY = 1.0
 """Seconds before a denied request is retried."""
 CLOCK_DRIFT_MARGIN = 0.02
 """Extra seconds to wait after another device's lease should have expired, for clock drift."""
-LEASE_MIN, LEASE_MAX = 3.0, 3600.0
+LEASE_MIN = 3.0
+LEASE_MAX = 3600.0
 MAX_MESSAGE_BYTES = 768  # bytes
 MAX_JOB_RUN_NAME_LENGTH = 256
 """Maximum characters in the job run name that a lease records; real ones are shorter."""
@@ -185,7 +186,8 @@ class Voter(Struct, kw_only=True):
             return
         if version > 1:
             self.suspend_voting(now)
-        self.version, self.voters = version, frozenset(voters)
+        self.version = version
+        self.voters = frozenset(voters)
 
     def receive(self, message: LeaseRequest, device: str, now: float) -> LeaseGranted | LeaseDenied:
         """Grant or deny a lease request from ``device``."""
@@ -370,7 +372,8 @@ class LeaseHolder(Struct, kw_only=True):
             early = self._renewal_after / 2 if is_renewal else 0.0
             if now < self.next_round_at - early:
                 return None
-            current, self.failed_round = _new_round(now), None
+            current = _new_round(now)
+            self.failed_round = None
             self._rounds += 1
         elif now < current.asked_at + RESEND_INTERVAL:
             return None
@@ -414,16 +417,19 @@ class LeaseHolder(Struct, kw_only=True):
 
     def start_new_voting_round(self) -> None:
         """Start a new round of lease requests, because the quorum or the job note changed."""
-        self.open_round, self.next_round_at = None, float("-inf")
+        self.open_round = None
+        self.next_round_at = float("-inf")
 
     def release_votes_of_lost_round(self) -> LeaseReleased | None:
         """Return, once, the message that releases the votes of a round that won no majority."""
-        failed, self.round_to_release = self.round_to_release, None
+        failed = self.round_to_release
+        self.round_to_release = None
         return LeaseReleased(self.slot, self.term, failed.number) if failed else None
 
     def release(self, now: float) -> LeaseReleased:
         """Give up the lease; call this only after the replica has stopped."""
-        self.until, self.open_round = float("-inf"), None
+        self.until = float("-inf")
+        self.open_round = None
         return LeaseReleased(self.slot, self.term, _round_number(now))
 
     def next_request_time(self) -> float:
@@ -455,7 +461,8 @@ class LeaseHolder(Struct, kw_only=True):
             self.open_round = None
             self.next_round_at = now + self._renewal_after
         elif len(voters - current.denied.keys()) < _quorum(voters):
-            self.open_round, self.failed_round = None, current
+            self.open_round = None
+            self.failed_round = current
             self.next_round_at = now + self._retry_delay(current, voters) + self.backoff
             if self.valid_lease(now) is None:
                 self.round_to_release = current

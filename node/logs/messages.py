@@ -77,7 +77,8 @@ class LogStreamDecoder:
 
     def feed(self, content: bytes) -> tuple[LogMessage, ...]:
         """Buffer received bytes and return the log messages now complete; may raise `WireError`."""
-        decoded, rest = [], self._buffer + content
+        decoded = []
+        rest = self._buffer + content
         while len(rest) >= LENGTH_PREFIX_BYTES:
             end = LENGTH_PREFIX_BYTES + int.from_bytes(rest[:LENGTH_PREFIX_BYTES], "big")
             if end > MESSAGE_MAX_BYTES:

@@ -35,7 +35,8 @@ class OpenLogFile(Struct):
 
     def is_same_file_as_path(self, path: Path) -> bool:
         """Return whether ``path`` still refers to this open file, by comparing inodes."""
-        on_disk, opened = path.stat(), os.fstat(self.fd)
+        on_disk = path.stat()
+        opened = os.fstat(self.fd)
         return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)
 
     def resume(self, mark: str) -> bool:
@@ -49,7 +50,9 @@ class OpenLogFile(Struct):
 
     def skip_to_last(self, lines: int) -> tuple[bool, int]:
         """Seek to the last ``lines`` lines; return whether that many exist, and the count."""
-        count, position, rest = 0, self.size, b""
+        count = 0
+        position = self.size
+        rest = b""
         while position > 0:
             start = max(0, position - READ_SIZE)
             content = os.pread(self.fd, position - start, start) + rest
@@ -60,7 +63,8 @@ class OpenLogFile(Struct):
             if at:
                 self.offset = start + cut + at
                 return True, count
-            position, rest = start, content[:cut][:RECORD_MAX_BYTES]
+            position = start
+            rest = content[:cut][:RECORD_MAX_BYTES]
         self.offset = 0
         return False, count
 
@@ -69,7 +73,8 @@ class OpenLogFile(Struct):
 
         This is a binary search, so it may find another line if the clock was set back.
         """
-        low, high = 0, self.size
+        low = 0
+        high = self.size
         while high - low > READ_SIZE:
             middle = (low + high) // 2
             record = self._first_after(middle, at=0)
@@ -94,14 +99,17 @@ class OpenLogFile(Struct):
 
     def _first_after(self, start: int, at: int) -> tuple[int, int] | None:
         """Return offset and time of the first record past ``start`` logged at ``at`` or later."""
-        offset, rest, is_whole = start, b"", start == 0
+        offset = start
+        rest = b""
+        is_whole = start == 0
         while content := os.pread(self.fd, READ_SIZE, offset + len(rest)):
             *lines, rest = (rest + content).split(b"\n")
             for line in lines:
                 record = records.parse_record(line) if is_whole else None
                 if record is not None and record.at >= at:
                     return offset, record.at
-                offset, is_whole = offset + len(line) + 1, True
+                offset = offset + len(line) + 1
+                is_whole = True
             if len(rest) > RECORD_MAX_BYTES:
                 skipped = rest.rfind(b"\0") + 1 or len(rest)
                 offset += skipped

@@ -41,7 +41,8 @@ def parse_record(line: bytes) -> ContainerLogRecord | None:
     at = parse_timestamp(parts[0])
     if at is None:
         return None
-    is_error, is_end = parts[1] == b"stderr", parts[2] == b"F"
+    is_error = parts[1] == b"stderr"
+    is_end = parts[2] == b"F"
     return ContainerLogRecord(at, parts[3], is_error=is_error, is_end=is_end)
 
 
@@ -75,7 +76,8 @@ def find_last_lines(content: bytes, lines: int) -> tuple[int, int]:
 
     An offset of 0 means that the caller may need to read further back in the file.
     """
-    count, start = 0, len(content)
+    count = 0
+    start = len(content)
     while start > 0:
         begin = content.rfind(b"\n", 0, start - 1) + 1
         record = parse_record(content[begin : start - 1])

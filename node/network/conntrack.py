@@ -48,7 +48,8 @@ class ConnectionCleaner:
 
     def close_stale_connections(self, table: NftTable, backends: Backends) -> None:
         """End the connections that the changes since the last call have made stale."""
-        before, old_table = self.backends, self._table
+        before = self.backends
+        old_table = self._table
         if gone := {e for e in before.live.keys() - backends.live.keys() if ":" not in e}:
             self.close_connections_to(gone, backends)
         for address in sorted(backends.offline - before.offline):
@@ -84,7 +85,8 @@ class ConnectionCleaner:
                 lambda each: stale_connections.is_misdirected(each, table, backends, is_local),
                 backends,
             )
-        self.backends, self._table = backends, table
+        self.backends = backends
+        self._table = table
 
 
 def delete(*filters: str) -> None:

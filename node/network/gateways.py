@@ -36,8 +36,10 @@ def gateway_routes(ledger: Ledger) -> GatewayRoutes:
         return GatewayRoutes()
     known = {each.name: each for each in policy.list_services(ledger.deployments)}
     routed: set[str] = set()
-    tunnels, via = [], dict[str, tuple[str, ...]]()
-    remote, inbound = [], []
+    tunnels = []
+    via = dict[str, tuple[str, ...]]()
+    remote = []
+    inbound = []
     for gateway in ledger.plan.doors:
         # One route per service: WireGuard assigns an address to only one peer.
         new = [known[e] for e in gateway.services if e in known and e not in routed]

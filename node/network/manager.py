@@ -282,7 +282,8 @@ class NetworkManager:
             raise
 
     async def _write(self, *, is_fresh: bool) -> None:
-        endpoints, allowed = self._veths.endpoints, self._allowed_services()
+        endpoints = self._veths.endpoints
+        allowed = self._allowed_services()
         state = self._snapshot(endpoints, allowed)
         if self._overlay is not None:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
@@ -304,7 +305,8 @@ class NetworkManager:
 
     async def _write_table(self, state: NetworkState) -> None:
         """Update the nftables table, and end the connections that no longer match it."""
-        connections, desired = self._connections, nft_table.build_table(state)
+        connections = self._connections
+        desired = nft_table.build_table(state)
         backends = stale_connections.current_backends(state, connections.backends)
         if self._overlay is not None and self._overlay.is_starting and not backends.is_complete:
             unready = {each.address for each in state.published if each.name not in state.healthy}

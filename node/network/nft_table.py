@@ -196,7 +196,8 @@ def _destination(address: str, served: Serve) -> str:
 
 def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield a container's entries for NAT, DNS and network policy."""
-    address, ipv6 = endpoint.address, veth.ipv6_address(endpoint.address)
+    address = endpoint.address
+    ipv6 = veth.ipv6_address(endpoint.address)
     yield "itself", f"{address} . {address}", ""
     yield "itself6", f"{ipv6} . {ipv6}", ""
     if endpoint.name in state.dns_ports:
@@ -211,7 +212,8 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
 
 def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield what a container may connect to."""
-    key, address = (endpoint.deployment, endpoint.workload), endpoint.address
+    key = (endpoint.deployment, endpoint.workload)
+    address = endpoint.address
     if key in state.internal:
         yield "internal", f'"tt{veth.last_ipv4_octet(address)}"', ""
     neighbours = set()

@@ -106,7 +106,8 @@ class OverlayNetwork:
 
         ``process_keys`` maps the address of each running container to its process key.
         """
-        ledger, view = self._agent.ledger, self._mesh.view
+        ledger = self._agent.ledger
+        view = self._mesh.view
         numbers = peers.device_subnet_numbers(ledger.plan)
         number = numbers.get(ledger.me, 0)
         state = self._add_local_ports(state)
@@ -149,7 +150,8 @@ class OverlayNetwork:
 
     async def _connect_tunnels(self, number: int, links: tuple[TunnelPeer, ...]) -> None:
         """Configure the tunnels, and reset those to peers whose clock may have gone back."""
-        now, has_interface = self._agent.device.clock(), self._tunnel.exists
+        now = self._agent.device.clock()
+        has_interface = self._tunnel.exists
         if self._epochs.needs_new_epoch(now - seconds_since_boot(), has_interface=has_interface):
             self._mesh.announce(EPOCH_GOSSIP_KEY, os.urandom(8))
         await asyncio.to_thread(self._tunnel.connect, number, links)
@@ -194,7 +196,8 @@ class OverlayNetwork:
 
     def tunnel_status(self) -> list[dict[str, object]]:
         """Return the status of each tunnel, for display. It blocks: use a thread."""
-        members, now = self._agent.ledger.members, self._agent.device.clock()
+        members = self._agent.ledger.members
+        now = self._agent.device.clock()
         return [
             {
                 "node": members[each.device].member.name,
@@ -266,7 +269,8 @@ class OverlayNetwork:
 
         Draining containers are included, so that peers keep their connections open.
         """
-        announcements, before = dict[str, bytes](), self._announced or {}
+        announcements = dict[str, bytes]()
+        before = self._announced or {}
         if is_known:  # process IDs first, so that peers reset no connection to a new process
             called = (e for e in state.published if (e.deployment, e.workload) in state.served)
             keys = {e.address: process_keys[e.address] for e in called if e.address in process_keys}

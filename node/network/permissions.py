@@ -66,7 +66,8 @@ def _active_revision(agent: Agent, replica: Replica) -> int:
 
 
 def _has_host_access(agent: Agent, revision: Deployment) -> bool:
-    ledger, signers = agent.ledger, frozenset[str]()
+    ledger = agent.ledger
+    signers = frozenset[str]()
     if revision is ledger.deployments.get(revision.name):
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only

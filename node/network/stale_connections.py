@@ -13,7 +13,8 @@ from node.containers.network import veth
 from node.network import nft_table
 from node.network.nft_table import LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK, NetworkState, NftTable
 
-CONTAINER_PREFIX, SERVICE_PREFIX = "240.", "241."
+CONTAINER_PREFIX = "240."
+SERVICE_PREFIX = "241."
 DNS_PORT = 53
 UDP_MAPS = ("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared_to", "lan_asks")
 _TUPLE = r"src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)"
@@ -97,7 +98,8 @@ def has_lost_backend(connection: Connection, backends: Backends) -> bool:
 
 def is_revoked(connection: Connection, table: NftTable) -> bool:
     """Return whether a local container calls a service that the policy no longer allows."""
-    caller, service = connection.caller, connection.destination
+    caller = connection.caller
+    service = connection.destination
     is_container = caller.startswith(veth.SUBNET) and caller != veth.GATEWAY_ADDRESS
     element = f"{caller} . {service} . {connection.protocol} . {connection.port}"
     is_direct = service.startswith(veth.SUBNET) and service != veth.GATEWAY_ADDRESS

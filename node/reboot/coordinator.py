@@ -27,7 +27,8 @@ from node.reboot.rules import BusyWait
 POLL_INTERVAL = 0.2
 ACK_TIMEOUT = 5.0
 """Seconds to wait for the neighbours' acknowledgements; releases before 0.3 send none."""
-HANDOVER_TIMEOUT, FORCED_HANDOVER_TIMEOUT = 120.0, 15.0
+HANDOVER_TIMEOUT = 120.0
+FORCED_HANDOVER_TIMEOUT = 15.0
 GATEWAY_TIMEOUT = 15.0
 LATE_JOB_TIMEOUT = 30.0
 """Seconds to wait for a job that started during the handover."""
@@ -123,7 +124,8 @@ class Coordinator(Struct, kw_only=True):
         return ""
 
     async def _hand_over(self) -> str:
-        tracker, observed = self.site.tracker, self.failover.agent.observed
+        tracker = self.site.tracker
+        observed = self.failover.agent.observed
         services = (e.slot for e in self.failover.agent.replicas() if e.workload.run is None)
         healthy = frozenset(filter(observed.healthy_revision, services))
         tracker.is_handing_over = True
@@ -139,7 +141,9 @@ class Coordinator(Struct, kw_only=True):
         return blocker or await self._busy_blocker() or self._site_blocker()
 
     def _site_blocker(self) -> str:
-        inputs, tracker, now = self.site.inputs, self.site.tracker, self._now()
+        inputs = self.site.inputs
+        tracker = self.site.tracker
+        now = self._now()
         if tracker.saved.purpose not in {"", self.purpose}:
             return f"waiting for the end of this device's {tracker.saved.purpose}"
         blocker = rules.neighbour_blocker(inputs, tracker.me, now)
@@ -147,7 +151,8 @@ class Coordinator(Struct, kw_only=True):
 
     def _ack_blocker(self) -> str:
         """Wait for the acknowledgements. If two devices ask at once, the higher ID withdraws."""
-        inputs, tracker = self.site.inputs, self.site.tracker
+        inputs = self.site.inputs
+        tracker = self.site.tracker
         if rivals := inputs.in_downtime - {tracker.me}:
             return "" if min(rivals) < tracker.me or self.is_forced else "another device asks"
         alive = {device for device, peer in inputs.view.peers.items() if peer.state == "alive"}
@@ -155,7 +160,8 @@ class Coordinator(Struct, kw_only=True):
 
     def _handover_blocker(self, healthy: frozenset[str]) -> str:
         """Wait for the replicas that were healthy here, until they are healthy elsewhere."""
-        inputs, owned = self.site.inputs, self.failover.failover_loop.outcome.owned
+        inputs = self.site.inputs
+        owned = self.failover.failover_loop.outcome.owned
         claims = conflicts.collect_ownership_claims(inputs)
         for slot, replica in sorted(inputs.movable.items()):
             is_served = any(each.is_healthy for each in claims.get(slot, ()))
@@ -165,7 +171,8 @@ class Coordinator(Struct, kw_only=True):
         return ""
 
     def _gateway_blocker(self) -> str:
-        ledger, peers = self.failover.agent.ledger, self.site.inputs.view.peers.values()
+        ledger = self.failover.agent.ledger
+        peers = self.site.inputs.view.peers.values()
         is_gateway = any(
             each.by == ledger.me for each in (ledger.plan.doors if ledger.plan else ())
         )
@@ -204,7 +211,8 @@ class Coordinator(Struct, kw_only=True):
             busy = replica.workload.busy if replica else None
             if replica and busy and await self._is_busy(container, replica, busy):
                 limits[container.slot] = busy.at_most
-        path, wait = self.failover.settings.run / f"busy-{self.purpose}.json", BusyWait()
+        path = self.failover.settings.run / f"busy-{self.purpose}.json"
+        wait = BusyWait()
         with suppress(StoreError):
             if not limits:
                 files.remove(path)

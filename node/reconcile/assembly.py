@@ -57,7 +57,9 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
 
 def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     """Build the reconciler without starting it."""
-    agent, runtime, settings = deps.agent, deps.runtime, deps.settings
+    agent = deps.agent
+    runtime = deps.runtime
+    settings = deps.settings
     vault = _open_vault(agent, settings)
     puller = ImagePuller(
         runtime=runtime,
@@ -128,7 +130,8 @@ def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> Image
 
 
 def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
-    agent, device = deps.agent, deps.agent.device
+    agent = deps.agent
+    device = deps.agent.device
     runs = JobScheduler(
         folder=deps.settings.state / "runs",
         node=device.name,

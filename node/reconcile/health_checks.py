@@ -90,7 +90,8 @@ class HealthChecker(Struct, kw_only=True):
             if problem and self.agent.paused_until.get(container.slot, -1.0) >= began_at:
                 await asyncio.sleep(PAUSE_RETRY_DELAY)
                 continue
-            before, state = (state, health.record_result(state, check, self.clock(), problem))
+            before = state
+            state = health.record_result(state, check, self.clock(), problem)
             if state.verdict != before.verdict:
                 self.states[container.process_key] = state
                 if problem:

@@ -60,7 +60,8 @@ def job_health_sample(status: ReplicaStatus) -> HealthSample:
 
 def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]:
     """Return the action that stops a job that has exceeded its timeout or storage limit."""
-    current, reason = inputs.current, job.stop_reason or inputs.storage_violation
+    current = inputs.current
+    reason = job.stop_reason or inputs.storage_violation
     if current is None or not current.is_running or not reason:
         return ()
     is_immediate = job.is_immediate or bool(inputs.storage_violation)

@@ -166,7 +166,8 @@ class Reconciler(Struct, kw_only=True):
         """Run one reconcile pass; return the latest time for the next one."""
         self.agent.apply_due_updates()
         self.agent.rollouts.remove_expired_old_replicas(self.clock())
-        newer, standbys = self.agent.replicas(), self.agent.standby_replicas()
+        newer = self.agent.replicas()
+        standbys = self.agent.standby_replicas()
         older = self.agent.blue_replicas()
         promoted = self.agent.rollouts.promoted_replicas()
         try:
@@ -175,7 +176,8 @@ class Reconciler(Struct, kw_only=True):
             self.agent.emit_event("failed", "podman", str(error))
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
-        now, containers = self.clock(), self._snapshot.containers
+        now = self.clock()
+        containers = self._snapshot.containers
         older, newer = self.secrets.pin_secrets(older, newer, containers, self.vault.digests)
         newer = self.runs.advance(newer, containers, self._flight.unsettled_replicas, self._history)
         self.runs.prune(self.agent.active_deployments())
@@ -258,7 +260,8 @@ class Reconciler(Struct, kw_only=True):
         self, group: TaskGroup, replicas: Iterable[Replica], observed: PlannerInput, now: float
     ) -> float:
         """Garbage-collect one unused image if idle; return when to check again."""
-        used, space = self._snapshot.used, observed.free_space or self.free_space()
+        used = self._snapshot.used
+        space = observed.free_space or self.free_space()
         present = self._snapshot.images
         candidate = self.image_collector.next_image_to_remove(replicas, used, space, now, present)
         if candidate.image and not self._flight.busy:  # otherwise a finishing chain wakes the loop
@@ -406,7 +409,8 @@ class Reconciler(Struct, kw_only=True):
         except EdgeError:
             self.wakeup.needs_observation = True
             raise
-        frozen, agent = self.agent.replicas_missing_revision(), self.agent
+        frozen = self.agent.replicas_missing_revision()
+        agent = self.agent
         lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
         known = (each for each in snapshot.containers if each.slot not in frozen)
         managed = (each for each in known if (each.slot, each.version) not in lost)
@@ -462,7 +466,8 @@ class Reconciler(Struct, kw_only=True):
                 for remark in await self._act(action):
                     self.agent.emit_event("remark", chain.key, remark)
         except (EdgeError, OSError) as error:
-            now, delay = self.clock(), _retry_after(chain, error)
+            now = self.clock()
+            delay = _retry_after(chain, error)
             self._history = outcome.record_actions_failed(
                 self._history, chain, str(error), now, delay
             )
@@ -535,7 +540,8 @@ class Reconciler(Struct, kw_only=True):
             processes.kill_orphaned_container(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:
-        names, versions = replica.workload.secrets, replica.secret_versions
+        names = replica.workload.secrets
+        versions = replica.secret_versions
         return self.agent.device.decrypt_secrets(replica.deployment, names, versions)
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:

@@ -245,7 +245,8 @@ def _update_while_starting(
 
     Waiting for it to become healthy would not do: it may need the new files for that.
     """
-    record, reason = inputs.record, RELOAD_RESTART_REASON
+    record = inputs.record
+    reason = RELOAD_RESTART_REASON
     grace = 0.0 if record.consecutive_failures else RELOAD_GRACE
     restart_at = max(record.since + grace, backoff.retry_at(record))
     if inputs.now < restart_at:
@@ -287,7 +288,8 @@ def _update_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
 
 def _reload_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
     """Return the action that updates the container's config files, if they changed."""
-    workload, current = inputs.replica.workload, inputs.reusable_container
+    workload = inputs.replica.workload
+    current = inputs.reusable_container
     if current is None or not workload.reload:
         return ()
     if current.files == config_mounts.config_files_digest(workload.files):
@@ -297,7 +299,8 @@ def _reload_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
 
 
 def _restart_actions(current: Container, version: int) -> Actions:
-    slot, container = current.slot, current.id
+    slot = current.slot
+    container = current.id
     # A process that does not answer its probe may not answer its stop signal either.
     kill = Stop(slot=slot, container=container, reason="unhealthy", is_immediate=True)
     start = Start(slot=slot, container=container, version=version, reason="unhealthy")
@@ -333,12 +336,14 @@ def _not_running(inputs: ReplicaStepInput) -> ReplicaStep:
 
 def start_actions(inputs: ReplicaStepInput) -> Actions:
     """Return the actions that lead from the current state to a running container."""
-    reason, reusable = _start_reason(inputs), inputs.reusable_container
+    reason = _start_reason(inputs)
+    reusable = inputs.reusable_container
     conflicting = () if reusable else _conflicting(inputs)
     staying = (*conflicting, inputs.old_serving_container)
     rest = [each for each in inputs.others if each not in staying]
     creation = () if reusable else _create_actions(inputs, conflicting, rest, reason)
-    container, replica = reusable.id if reusable else inputs.name, inputs.replica
+    container = reusable.id if reusable else inputs.name
+    replica = inputs.replica
     actions = (
         *creation,
         *_stops(rest, reason),

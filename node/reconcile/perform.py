@@ -35,7 +35,8 @@ async def perform_action(
                 permissions=action.replica.workload.permissions,
             )
             files = {target: values[name] for name, target in secrets.items()}
-            name, digest = action.container, action.replica.secrets
+            name = action.container
+            digest = action.replica.secrets
             if action.signal:
                 # The digest comes last, so that the signal is repeated after an interruption.
                 vault.write_secrets(name, files, access, "")

@@ -195,7 +195,8 @@ class _Planner:
 
     def step(self, replica: Replica) -> tuple[ReplicaStep, RestartRecord]:
         """Return a replica's next step and its updated restart record."""
-        current, record = self.current[replica.key], self._record_of(replica)
+        current = self.current[replica.key]
+        record = self._record_of(replica)
         job = self.observed.jobs.get(replica.slot)
         if job is not None:
             inputs = self._replica_input(replica, current, None, record)
@@ -319,7 +320,8 @@ class _Planner:
         return entry if replica.is_blue else replace(entry, status=status)
 
     def _is_old_container_running(self, replica: Replica) -> bool:
-        current, verdicts = self.current[replica.key], self.observed.verdicts
+        current = self.current[replica.key]
+        verdicts = self.observed.verdicts
         return any(
             each is not current
             and each.is_running
@@ -388,7 +390,8 @@ class _Planner:
         verdict: HealthVerdict | None,
         record: RestartRecord,
     ) -> ReplicaStepInput:
-        snapshot, violations = self.observed.snapshot, self.observed.storage_violations
+        snapshot = self.observed.snapshot
+        violations = self.observed.storage_violations
         others = self._others(replica, current)
         process_key = current.process_key if current else ""
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
@@ -435,7 +438,8 @@ class _Planner:
         record = self._record(key, subject)
         workload = replicas[0].seeded_workload
         pull = required_pulls(replicas[0], self.host.architecture)[image_key]
-        space, image = self.observed.free_space, pull.image
+        space = self.observed.free_space
+        image = pull.image
         needed = self.observed.sizes.get(image_key, disk_space.ASSUMED_IMAGE_SIZE_BYTES)
         problem = disk_space.image_pull_problem(space, workload, needed, image) if space else ""
         if problem:

@@ -43,7 +43,8 @@ class SecretRotator(Struct, kw_only=True):
         with suppress(StoreError, msgspec.MsgspecError):
             content = checksum.read_and_verify(self._path, at_most=MAX_STATE_FILE_BYTES)
             self._saved = msgspec.json.decode(content or b"{}", type=dict[str, SecretPin])
-        self.rotation.pins, self._announced = dict(self._saved), dict(self._saved)
+        self.rotation.pins = dict(self._saved)
+        self._announced = dict(self._saved)
 
     def pin_secrets(
         self,
@@ -61,7 +62,8 @@ class SecretRotator(Struct, kw_only=True):
         self.rotation.keep_only(self.agent.assigned.keys() - others)
         if not services:
             return blues, replicas
-        stored, digests = self.agent.device.secret_versions(), read_digests()
+        stored = self.agent.device.secret_versions()
+        digests = read_digests()
         for replica in services.values():
             if (newest := _with_versions(replica, stored)).secret_versions:
                 self._select_versions(newest, containers, digests)
@@ -81,11 +83,13 @@ class SecretRotator(Struct, kw_only=True):
         now: float,
     ) -> bool:
         """Advance the rotations after a plan and save them; return whether anything changed."""
-        agent, statuses = self.agent, {each.slot: each for each in plan.statuses}
+        agent = self.agent
+        statuses = {each.slot: each for each in plan.statuses}
         services = (each for each in replicas if not each.workload.run)
         if self.rotation.pins:
             samples = [_sample(e, statuses[e.slot], observed, plan, probes) for e in services]
-            deployments, newest = agent.ledger.deployments, agent.device.secret_versions()
+            deployments = agent.ledger.deployments
+            newest = agent.device.secret_versions()
             self.rotation.advance(samples, deployments, newest, now)
         if self.rotation.pins == self._announced:
             with suppress(StoreError):  # already reported
@@ -123,7 +127,8 @@ class SecretRotator(Struct, kw_only=True):
         )
 
     def _save(self) -> None:
-        pins, device = self.rotation.pins, self.agent.device
+        pins = self.rotation.pins
+        device = self.agent.device
         if pins != self._saved:
             # First, so that a full disk cannot keep a value that must be deleted.
             in_use = {item for each in pins.values() for item in each.in_use.items()}
@@ -132,9 +137,11 @@ class SecretRotator(Struct, kw_only=True):
             self._saved = dict(pins)
 
     def _emit_events(self) -> None:
-        before, self._announced = self._announced, dict(self.rotation.pins)
+        before = self._announced
+        self._announced = dict(self.rotation.pins)
         for slot in sorted(before.keys() & self._announced.keys()):
-            old, new = before[slot], self._announced[slot]
+            old = before[slot]
+            new = self._announced[slot]
             if new.problem and not old.problem:
                 self.agent.emit_event("rotation failed", slot, new.problem)
             elif old.target and not new.target:

@@ -90,7 +90,8 @@ def _awaited_dependency(
             condition, needed.workload, status, is_running=is_running
         )
 
-    name, workloads = replica.workload.name, {e.workload.name: e.workload for e in siblings}
+    name = replica.workload.name
+    workloads = {e.workload.name: e.workload for e in siblings}
     held_ports = (port for each in started if each.is_running for port in each.ports)
     if dependencies.is_port_wanted_by_dependency(held_ports, name, workloads):
         return ""

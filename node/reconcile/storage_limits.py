@@ -105,7 +105,8 @@ class StorageLimiter(Struct, kw_only=True):
 
     async def _size(self, container: str, limit: int) -> int:
         """Return a container's size, measuring it again only if that is due."""
-        free, now = self.free(), self.clock()
+        free = self.free()
+        now = self.clock()
         if container in self._counts:
             usage = self._counts[container] = update_usage_estimate(self._counts[container], free)
             if not is_measurement_due(usage, limit, now):

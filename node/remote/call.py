@@ -189,7 +189,8 @@ def workload_to_authorize_volume(
 ) -> RemoteCallTarget:
     """Return the most privileged workload that uses a volume, for checking permissions."""
     workloads = [each.workload for each in replicas_using_volume(context, volume)]
-    deployment, name = volume.deployment, volume.volume
+    deployment = volume.deployment
+    name = volume.volume
     replicas = (each for each in assigned_replicas(context) if each.deployment == deployment)
     workloads += [
         e.workload for e in replicas if stored_volumes.is_image_volume_of_replica(name, e.slot)

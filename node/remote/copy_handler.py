@@ -32,7 +32,8 @@ CLEANUP_SCRIPT = 'rm -rf "$1"'
 
 async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the container to the operator."""
-    files, path = _files(call), call.decode_body(CopyFromContainerRequest).path
+    files = _files(call)
+    path = call.decode_body(CopyFromContainerRequest).path
     mount = await files.mount_of(path)
     if mount and mount.is_volume and folder_tar.is_cut_by_podman(mount.source, mount.steps):
         await send_archive(folder_tar.stream_folder(mount.source, mount.steps), stream)

@@ -25,7 +25,8 @@ PODMAN_TIMEOUT = 20.0
 
 async def serve_device_status(call: RemoteCall, stream: CallStream) -> None:
     """Send the device's status, its newest events and Podman's state."""
-    request, context = call.decode_body(DeviceDiagnosticsRequest), call.context
+    request = call.decode_body(DeviceDiagnosticsRequest)
+    context = call.context
     newest = list(islice(reversed(context.agent.journal.events), request.events))
     report = {
         "status": _without_output(context.status()),

@@ -218,7 +218,8 @@ class CallDispatcher:
         """Refuse a command that its operator described to the hub as something else."""
         if not digest:
             return
-        agent, command = self.context.agent, allowed.command
+        agent = self.context.agent
+        command = allowed.command
         summary = audit.summarise_call(command.call, command.body)
         if all(digest != audit.call_digest(key, *summary) for key in allowed.context.signers):
             problem = "it does not match its audit record"
@@ -230,7 +231,8 @@ class CallDispatcher:
         """Raise `TrustError` once a call's operator is removed, expires or loses the scope."""
         while (error := call.access_error()) is None:  # noqa: ASYNC110 - expiry sets no event
             await asyncio.sleep(ACCESS_CHECK_INTERVAL)
-        agent, container = self.context.agent, call.target_container
+        agent = self.context.agent
+        container = call.target_container
         text = f"ended {call.name} of {call.operators}: {error}"
         agent.emit_event("refused", container.slot if container else agent.device.name, text)
         raise error
@@ -250,7 +252,8 @@ class CallDispatcher:
 
     def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
         """Check the signers' permissions, log the remote call, and return it with its handler."""
-        command, context = allowed.command, self.context
+        command = allowed.command
+        context = self.context
         handler = HANDLERS.get(command.call)
         if handler is None:
             raise ConfigError(f"cannot {command.call[:32]}: this device's edge-node is too old")

@@ -16,7 +16,8 @@ from node.remote.stream import CallStream, run_in_background
 
 async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Run the command, stream its output, and send its exit code last."""
-    request, container = call.decode_body(ExecRequest), call.container
+    request = call.decode_body(ExecRequest)
+    container = call.container
     if not container.is_running:
         problem = f"cannot run a command in {container.slot}: its container is {container.state}"
         if container.slot in call.context.agent.evicted:
@@ -59,7 +60,8 @@ async def _forward_input(
         # one.
         await session.resize(size)
     while (piece := await stream.take()) is not None:
-        kind, content = piece[:1], piece[1:]
+        kind = piece[:1]
+        content = piece[1:]
         if kind == exec_stream.RESIZE:
             await session.resize(exec_stream.decode_resize(content))
         elif kind == exec_stream.STDIN:

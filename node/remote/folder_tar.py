@@ -92,7 +92,8 @@ def _archive(entries: Iterator[Entry]) -> Iterator[bytes]:
     for parent, name, member, status in entries:
         with suppress(FileNotFoundError):  # it was deleted meanwhile
             if member.isreg() and status.st_ino in first_names:
-                member.type, member.linkname = tarfile.LNKTYPE, first_names[status.st_ino]
+                member.type = tarfile.LNKTYPE
+                member.linkname = first_names[status.st_ino]
             elif member.issym():
                 member.linkname = os.readlink(name, dir_fd=parent)
             if not member.isreg():
@@ -155,5 +156,6 @@ def _header(path: str, status: os.stat_result) -> tarfile.TarInfo:
         raise RuntimeFailure(f"cannot copy {path}: it is a device file; remove it")
     member = tarfile.TarInfo(path)
     member.type, member.mode, member.mtime = kind, stat.S_IMODE(status.st_mode), status.st_mtime
-    member.uid, member.gid = status.st_uid, status.st_gid
+    member.uid = status.st_uid
+    member.gid = status.st_gid
     return member

@@ -31,8 +31,10 @@ async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
 
     The run continues if the operator disconnects.
     """
-    request, runs = call.decode_body(RunJobRequest), call.context.runs()
-    slot, message = Slot(request.slot), None
+    request = call.decode_body(RunJobRequest)
+    runs = call.context.runs()
+    slot = Slot(request.slot)
+    message = None
     if request.has_message:
         message = TriggerMessage(topic="", payload=await _payload(stream))
     elif request.again:
@@ -92,7 +94,8 @@ class _Output:
     """Reads the output of all attempts of one job run, whose containers share a log."""
 
     def __init__(self, call: RemoteCall, run: str, store: Path) -> None:
-        self._context, self._store = call.context, store
+        self._context = call.context
+        self._store = store
         self._run = run
         self._started_at = call.context.agent.device.clock()
         self._log: LogReader | None = None
@@ -117,7 +120,8 @@ class _Output:
 
     def _find(self) -> LogReader | None:
         """Open the log at the start of this run; None if it does not exist yet."""
-        agent, host = self._context.agent, self._context.host
+        agent = self._context.agent
+        host = self._context.host
         own = [e for e in agent.observed.containers if e.attempt and e.attempt.run == self._run]
         catalog = LogCatalog(
             containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs

@@ -31,7 +31,8 @@ TCP = "tcp"
 
 async def serve_connectivity_test(call: RemoteCall, stream: CallStream) -> None:
     """Connect to each replica of the service and send the results."""
-    request, context = call.decode_body(PingServiceRequest), call.context
+    request = call.decode_body(PingServiceRequest)
+    context = call.context
     view = context.traffic.container_info(call.container.name)
     service = require_allowed_service(context.agent.ledger, view.endpoint, request.service)
     if view.endpoint and view.endpoint.address:
@@ -72,7 +73,8 @@ def require_allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, na
     if caller is None:
         problem = "cannot test the connection: the container uses Podman's network, not Tutti's"
         raise ConfigError(f"{problem}; the next deploy moves it to Tutti's network")
-    deployment, workload = caller.deployment, caller.workload
+    deployment = caller.deployment
+    workload = caller.workload
     for entry in policy.reachable_services(ledger.deployments, deployment, workload):
         if entry.service.name == name:
             return entry.service
@@ -95,7 +97,9 @@ def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
 
 async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:
     loop = asyncio.get_running_loop()
-    started_at, seconds, problem = loop.time(), None, ""
+    started_at = loop.time()
+    seconds = None
+    problem = ""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as sock:
         sock.settimeout(0)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, TEST_CONNECTION_MARK)

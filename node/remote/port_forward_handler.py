@@ -16,7 +16,8 @@ CONNECT_TIMEOUT = 10.0  # seconds
 
 async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Proxy bytes until the program in the container closes the connection."""
-    request, container = call.decode_body(PortForwardRequest), call.container
+    request = call.decode_body(PortForwardRequest)
+    container = call.container
     address = await call.context.runtime.address(container.id)
     if signed := workload_to_authorize_container(call.context, container):
         assert signed.workload is not None  # noqa: S101 - None is for volumes

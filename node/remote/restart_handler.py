@@ -26,7 +26,8 @@ RECOVERY_UPTIME = 5.0
 async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Restart or recreate one container, and fail unless the replica works afterwards."""
     recreate = call.decode_body(RestartRequest).recreate
-    before, context = call.container, call.context
+    before = call.container
+    context = call.context
     status = _status(context, before)
     if recreate and before.attempt:
         problem = f"cannot recreate {before.slot}: every run of a job gets a new container"
@@ -79,7 +80,8 @@ async def _stop(call: RemoteCall) -> str:
     Podman reports one if the container is restarted before its cleanup ends, which is
     harmless.
     """
-    container, reason = call.container, f"restarted by {call.operators}"
+    container = call.container
+    reason = f"restarted by {call.operators}"
     stop = Stop(slot=container.slot, container=container.id, reason=reason)
     traffic = call.context.traffic
     try:

@@ -44,7 +44,8 @@ class ReplicationActivator:
         """Load the service if the device has stored data roles, or its documents ask for it."""
         ledger = loop.agent.ledger
         if self.service is None and ledger.revision != self._revision:
-            is_first, self._revision = self._revision < 0, ledger.revision
+            is_first = self._revision < 0
+            self._revision = ledger.revision
             if is_needed(ledger) or (is_first and loop.store.has_replication()):
                 self.load(loop)
 

@@ -26,7 +26,8 @@ from node.replication.standby import StandbyRules
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 from node.replication.versions import VersionPromoter
 
-DELETE_TIMEOUT, INSPECT_TIMEOUT = 50.0, 25.0
+DELETE_TIMEOUT = 50.0
+INSPECT_TIMEOUT = 25.0
 SLOW_CHECK_LIFETIME = 600.0
 """Seconds for which another attempt to promote uses a check that outlasted the first attempt."""
 
@@ -35,7 +36,8 @@ class CopyCommands:
     """Implements `node.remote.call.Copies`."""
 
     def __init__(self, service: ReplicationService) -> None:
-        self._service, self._coordinator = service, service.coordinator
+        self._service = service
+        self._coordinator = service.coordinator
         self._slow_check: tuple[UnitMachine | None, float] = (None, 0.0)
         """The unit whose check outlasted the last promotion, and until when that check counts."""
 

@@ -16,7 +16,8 @@ from node.replication.inputs import UnitInput
 from node.replication.machine import UnitMachine
 from node.replication.primary import PrimaryRules
 
-MOVE_POLL_INTERVAL, POLL_INTERVAL = 0.1, 1.0
+MOVE_POLL_INTERVAL = 0.1
+POLL_INTERVAL = 1.0
 SUPERSEDED = "its volumes belong to a replica of a later revision"
 
 
@@ -40,7 +41,8 @@ def limit_replicas(
     waits: dict[str, str] = {}
     for each in in_use:
         waits |= dict.fromkeys(_superseded_replicas(each.inputs, replicas), SUPERSEDED)
-        name, allowed = each.inputs.unit.deployment, each.machine.decision.allowed_revision
+        name = each.inputs.unit.deployment
+        allowed = each.machine.decision.allowed_revision
         if allowed is not None:
             later = (e for e in assigned.values() if e.deployment == name and e.version > allowed)
             waits |= {place.slot: updates.WAITING for place in later}
@@ -78,7 +80,8 @@ def next_step_at(decided: Collection[DecidedUnit], now: float) -> float | None:
     """Return when to decide again, if nothing happens meanwhile."""
     times = []
     for machine in (each.machine for each in decided):
-        decision, is_idle = machine.decision, machine.order is None
+        decision = machine.decision
+        is_idle = machine.order is None
         if is_idle and decision.move in {"copying", "stopping"}:
             times.append(now + MOVE_POLL_INTERVAL)
         elif is_idle and decision.wake_at is not None:
@@ -98,8 +101,11 @@ def limit_failover(
     received: set[Slot] = set()
     holders: dict[Slot, tuple[str, ...]] = {}
     for each in (each for each in decided if not each.inputs.is_detached):
-        machine, inputs, state = each.machine, each.inputs, each.machine.state
-        slots, is_owner = [*map(Slot, inputs.unit.slots)], inputs.owner == inputs.me
+        machine = each.machine
+        inputs = each.inputs
+        state = each.machine.state
+        slots = [*map(Slot, inputs.unit.slots)]
+        is_owner = inputs.owner == inputs.me
         received.update(slots if machine.has_received(inputs) else ())
         if machine.decision.hand_to:
             released.update(slots)

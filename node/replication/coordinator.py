@@ -140,7 +140,8 @@ class DataCoordinator(Struct, kw_only=True):
     def finish(self, unit: Unit, result: OrderResult) -> None:
         """Record the end of a unit's order."""
         inputs = replace(self.inputs[unit.id], now=self.loop.clock())
-        machine, copy = self.machines[unit.id], result.snapshot
+        machine = self.machines[unit.id]
+        copy = result.snapshot
         if copy and copy.is_damaged and copy != machine.copy:
             self._emit_event(unit, f"the copy {DAMAGED}")
         machine.finish(inputs, result)
@@ -154,7 +155,8 @@ class DataCoordinator(Struct, kw_only=True):
         if site is None or not self.is_started:
             raise TemporaryError("is still starting")
         spec, offer = offers.match_offer(site, self._units.specs.values(), offer)
-        unit, inputs = offer.snapshot.unit, self._refresh_input(site, spec)
+        unit = offer.snapshot.unit
+        inputs = self._refresh_input(site, spec)
         offers.require_acceptable(site, spec, inputs, sender, offer)
         others = (each for each in self.records.values() if each.unit.id != unit.id)
         is_in_use = any(each.role != "copy" and each.unit.shares_volume(unit) for each in others)
@@ -169,7 +171,8 @@ class DataCoordinator(Struct, kw_only=True):
             raise TemporaryError(change)
         if not self._save(unit, change):
             raise ConfigError(CANNOT_SAVE)
-        state, record = machine.state, self.records[unit.id]
+        state = machine.state
+        record = self.records[unit.id]
         if not (inputs.record and record.role == "copy" and isinstance(state, StandbyRules)):
             raise TemporaryError("is preparing its copy")
         self.inputs[unit.id] = replace(inputs, record=record)
@@ -195,7 +198,8 @@ class DataCoordinator(Struct, kw_only=True):
         ``volumes`` describes the request's source, unless that is the device's copy.
         """
         inputs = self.require_unit(request)
-        machine, problem = self.machines[inputs.unit.id], f"cannot promote {inputs.volume_name}"
+        machine = self.machines[inputs.unit.id]
+        problem = f"cannot promote {inputs.volume_name}"
         if inputs.unit.id in self._regrouping:
             raise ConfigError(f"{problem}: {promotion.BUSY}")
         if volumes is not None:
@@ -213,7 +217,8 @@ class DataCoordinator(Struct, kw_only=True):
     def delete_copy(self, deployment: str, volume: str) -> UnitMachine | None:
         """Begin to delete a copy of a volume, a retired one first; return None if there is none."""
         for inputs in reversed(self._units_with(deployment, volume)):
-            record, machine = inputs.record, self.machines[inputs.unit.id]
+            record = inputs.record
+            machine = self.machines[inputs.unit.id]
             if record is None or record.role != "copy":
                 continue
             if record.has_moved or machine.order or inputs.unit.id in self._regrouping:
@@ -299,7 +304,8 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _is_undisputed(self, name: str) -> bool:
         """Return whether a unit's original is here, is checked, and has no rival."""
-        machine, inputs = self.machines.get(name), self.inputs.get(name)
+        machine = self.machines.get(name)
+        inputs = self.inputs.get(name)
         if not (machine and inputs and isinstance(state := machine.state, PrimaryRules)):
             return False
         is_moving = state.move or self.records[name].peer
@@ -329,7 +335,8 @@ class DataCoordinator(Struct, kw_only=True):
         return True
 
     def _refresh_input(self, site: SiteObservation, spec: UnitSpec) -> UnitInput:
-        unit, record = spec.unit, self.records.get(spec.unit.id)
+        unit = spec.unit
+        record = self.records.get(spec.unit.id)
         if unit.id not in self.machines:
             original = OriginalTracker(lost_at=site.now, writes_ended_at=site.now)
             self.machines[unit.id] = UnitMachine(original=original)
@@ -361,7 +368,8 @@ class DataCoordinator(Struct, kw_only=True):
         return self.rng.getrandbits(63)
 
     def _step_unit(self, site: SiteObservation, spec: UnitSpec) -> DecidedUnit:
-        inputs, name = self._refresh_input(site, spec), spec.unit.id
+        inputs = self._refresh_input(site, spec)
+        name = spec.unit.id
         machine = self.machines[name]
         if not site.agent.observed.is_complete or name in self._regrouping:
             machine.decision = replace(UNDECIDED, stop=machine.decision.stop)
@@ -400,7 +408,8 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _save_later(self, machine: UnitMachine, change: RecordChange) -> bool:
         """Keep a primary's new history in memory, so that a full disk stops no sync."""
-        new, state = change.record, machine.state
+        new = change.record
+        state = machine.state
         if not (new and isinstance(state, PrimaryRules) and state.has_begun):
             return False
         if self.records[new.unit.id].with_history(new.history) != new:

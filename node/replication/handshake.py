@@ -56,8 +56,11 @@ class Session:
             (socket.TCP_KEEPCNT, 4),
         ):
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
-        self.connection, self.peer = connection, ""
-        self._agent, self._private, self._secret = agent, os.urandom(32), b""
+        self.connection = connection
+        self.peer = ""
+        self._agent = agent
+        self._private = os.urandom(32)
+        self._secret = b""
         self._greeting = Greeting(agent.ledger.me, sealing.exchange_public(self._private))
         self._static: PairKey | None = None
 

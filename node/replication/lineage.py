@@ -15,7 +15,8 @@ from edge.names import Counter
 
 MAX_ANCESTORS = 32
 """A copy from a forgotten epoch counts as diverged, which errs on the side of keeping it."""
-EPOCH_LIMIT, EPOCH_STEP_LIMIT = 1 << 63, 1 << 40
+EPOCH_LIMIT = 1 << 63
+EPOCH_STEP_LIMIT = 1 << 40
 EpochId = Annotated[int, Meta(ge=0, le=EPOCH_LIMIT - 1)]
 
 

@@ -68,7 +68,8 @@ class UnitMachine(Struct, kw_only=True):
         """Decide about the unit."""
         self._enter(inputs)
         self.original.observe(inputs, self.copy)
-        failure, request = self.unsaved_failure, inputs.request
+        failure = self.unsaved_failure
+        request = inputs.request
         if failure and request and request.number == failure.request:
             inputs = replace(inputs, request=replace(request, is_due=False))
         else:
@@ -140,7 +141,8 @@ class UnitMachine(Struct, kw_only=True):
 
     def hold_unsaved(self, inputs: UnitInput, *, is_disk_unchanged: bool) -> None:
         """Decide about a unit whose new record cannot be saved."""
-        request, state = inputs.request, self.state
+        request = inputs.request
+        state = self.state
         is_source = isinstance(state, PrimaryRules | NoData) and inputs.local.is_assigned
         if request and request.is_due and is_source and is_disk_unchanged:
             problem = f"{inputs.name(inputs.me)}: {CANNOT_SAVE}"
@@ -158,7 +160,9 @@ class UnitMachine(Struct, kw_only=True):
 
     def has_received(self, inputs: UnitInput) -> bool:
         """Return whether the copy is the last sync of a move, and its source is stopped."""
-        record, copy, source = inputs.record, self.copy, inputs.primary
+        record = inputs.record
+        copy = self.copy
+        source = inputs.primary
         if record is None or copy is None:
             return False
         if record.declined == copy.sync:  # the hub was late, so the source must send it again
@@ -175,7 +179,8 @@ class UnitMachine(Struct, kw_only=True):
 
     def finish(self, inputs: UnitInput, result: OrderResult) -> None:
         """Record the end of the order in progress."""
-        order, self.order = self.order, None
+        order = self.order
+        self.order = None
         assert order is not None  # noqa: S101 - the driver reports each order once
         if isinstance(order, SendOrder):
             if result.problem and order.peer not in inputs.reachable:
@@ -201,7 +206,8 @@ class UnitMachine(Struct, kw_only=True):
 
         If the role becomes ``diverging``, the sender must try again.
         """
-        record, state = inputs.record, self.state
+        record = inputs.record
+        state = self.state
         if record and record.role != "copy":
             return "has a version of the data that it has not given up yet"
         if inputs.local.is_running:

@@ -107,13 +107,18 @@ class Move(Struct, kw_only=True):
 
     def _reject_target(self, problem: str) -> None:
         self._errors[self.target] = problem
-        self.target, self._copies, self._is_copied = "", 0, False
-        self._next_at, self._deadline = 0.0, float("inf")
+        self.target = ""
+        self._copies = 0
+        self._is_copied = False
+        self._next_at = 0.0
+        self._deadline = float("inf")
 
     def _stop_if_ready(self, inputs: UnitInput) -> None:
-        notice, local = inputs.notice_of(self.target), inputs.local
+        notice = inputs.notice_of(self.target)
+        local = inputs.local
         if notice and notice.is_prepared and not local.has_running_job:
-            self.is_stopping, self.was_healthy = True, local.is_healthy
+            self.is_stopping = True
+            self.was_healthy = local.is_healthy
             self._deadline = inputs.now + local.stop_time + FINAL_SYNC_TIMEOUT
         elif inputs.now >= self._deadline:
             is_job = local.has_running_job
@@ -126,7 +131,8 @@ class Move(Struct, kw_only=True):
         elif self.is_overdue(inputs.now):
             self.problem = "the containers did not stop"
         elif inputs.local.has_running_job:  # it started just then, and may need the services
-            self.is_stopping, self._deadline = False, inputs.now + PREPARATION_TIMEOUT
+            self.is_stopping = False
+            self._deadline = inputs.now + PREPARATION_TIMEOUT
         elif inputs.local.is_stopped:
             return "final"
         return None

@@ -52,7 +52,9 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def unit_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
         """Return the input for a unit's decision."""
-        ledger, view, unit = self.agent.ledger, self.failover.view, spec.unit
+        ledger = self.agent.ledger
+        view = self.failover.view
+        unit = spec.unit
         refusals = {e: admission.receiver_refusal(ledger, spec, e) for e in view.peers}
         allowed = (device for device, why in refusals.items() if not why)
         reachable = frozenset(e for e, peer in view.peers.items() if _is_reachable(peer, self.now))
@@ -110,7 +112,9 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def announcements_about(self, spec: UnitSpec, trusted: Collection[str]) -> list[Announcement]:
         """Return the credible announcements about a unit's data, each device's best one last."""
-        unit, key, ledger = spec.unit, spec.unit.key, self.agent.ledger
+        unit = spec.unit
+        key = spec.unit.key
+        ledger = self.agent.ledger
         is_unique = spec.settings or not spec.workloads
         matches = (
             each
@@ -122,7 +126,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return sorted(matches, key=lambda e: (e.device, e.notice.generation, e.key == key))
 
     def _peer_data(self, announcement: Announcement, reachable: Collection[str]) -> PeerData:
-        device, notice = announcement.device, announcement.notice
+        device = announcement.device
+        notice = announcement.notice
         node = self.failover.nodes.get(device)
         is_broken = node is not None and bool(node.trouble) and not notice.is_running
         is_present = device in reachable and not is_broken
@@ -136,14 +141,16 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def _owner(self, spec: UnitSpec) -> tuple[str, int]:
         """Return the device that a unit's replicas belong to, and its term."""
-        slot, ownership = Slot(spec.anchors[0]), self.rules.ownership
+        slot = Slot(spec.anchors[0])
+        ownership = self.rules.ownership
         if device := ownership.owner_device_id(slot):
             return device, ownership.current_term(slot)
         return self.failover.planned.get(slot, ("", 0))
 
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
         """Yield the owner, and those of later terms that the hub, voters or neighbours name."""
-        slot, (owner, term) = Slot(spec.anchors[0]), self._owner(spec)
+        slot = Slot(spec.anchors[0])
+        (owner, term) = self._owner(spec)
         named = [self.failover.planned.get(slot), self.rules.leasing.conflicting_holder(slot)]
         for each in announced:
             if each.notice.lost_owner and each.key == spec.unit.key:
@@ -153,8 +160,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         yield from (each[0] for each in named if each and each[1] > term)
 
     def _local(self, spec: UnitSpec) -> LocalReplicas:
-        agent, slots = self.agent, () if spec.is_detached else spec.unit.slots
-        observed, places = agent.observed, agent.assigned
+        agent = self.agent
+        slots = () if spec.is_detached else spec.unit.slots
+        observed = agent.observed
+        places = agent.assigned
         running = [e for e in observed.containers if e.slot in slots and e.is_running]
         statuses = {each.slot: each for each in observed.statuses if each.slot in slots}
         services = [e for e, w in spec.workloads.items() if w.run is None and e in places]
@@ -185,7 +194,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def _has_predecessor(self, spec: UnitSpec) -> bool:
         """Return whether a replica from before a rename may still write to a unit's volumes."""
-        unit, agent = spec.unit, self.agent
+        unit = spec.unit
+        agent = self.agent
         running = {each.slot for each in agent.observed.containers if each.is_running}
         for slot in {*running, *agent.observed.busy}.difference(unit.slots):
             if deployment_of(slot) != unit.deployment:

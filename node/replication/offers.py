@@ -21,7 +21,8 @@ def match_offer(
 
     The sender may be at another revision. Raises `TemporaryError`, as documents may be on the way.
     """
-    sent, deployments = offer.snapshot.unit, site.agent.ledger.deployments
+    sent = offer.snapshot.unit
+    deployments = site.agent.ledger.deployments
     local = [each for each in specs if each.settings and each.unit.shares_volume(sent)]
     named = [each for each in local if each.unit.id == sent.id]
     spec = units.describe_unit(sent, deployments)
@@ -68,7 +69,8 @@ def _may_send(site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: 
 def _capacity_problem(
     site: SiteObservation, spec: UnitSpec, inputs: UnitInput, offer: SyncOffer
 ) -> str:
-    agent, failover = site.agent, site.failover
+    agent = site.agent
+    failover = site.failover
     if problem := admission.volume_conflict(spec, agent.replicas()):
         return problem
     if inputs.local.is_assigned or offer.return_reason:

@@ -37,7 +37,9 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
 
 def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
     """Return a copy's history with the news of this step."""
-    history, primary, lineage = record.history, inputs.primary, copy.lineage
+    history = record.history
+    primary = inputs.primary
+    lineage = copy.lineage
     is_in_sync = primary and primary.notice.rank[:2] == (lineage.generation, lineage.epoch)
     if primary and is_in_sync and not primary.notice.is_checking:
         return as_current(inputs, history)

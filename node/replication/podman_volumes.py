@@ -99,7 +99,9 @@ class PodmanVolumes:
         self, url: str, activity: Callable[[], object], on_change: Callable[[], None]
     ) -> None:
         """``activity`` returns a value that changes whenever containers do."""
-        self._api, self._activity, self._on_change = PodmanApi(url), activity, on_change
+        self._api = PodmanApi(url)
+        self._activity = activity
+        self._on_change = on_change
         self._store = VolumeStore(self._api)
         self._listing: VolumeListing | None = None
         self._stored: tuple[StoredVolume, ...] | None = None

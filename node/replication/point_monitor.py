@@ -29,7 +29,9 @@ class PointMonitor:
         run_job: Callable[[str, Job], Awaitable[JobResult]],
         spawn: Callable[[Coroutine[Any, Any, None]], None],
     ) -> None:
-        self._coordinator, self._run_job, self._spawn = coordinator, run_job, spawn
+        self._coordinator = coordinator
+        self._run_job = run_job
+        self._spawn = spawn
         self._check_at = 0.0
         self._reported: set[str] = set()
         self._is_cleaned = False

@@ -43,7 +43,8 @@ RECORD_LINGER = 120.0
 """Seconds for which the record of an unreplicated unit outlasts its purpose, for late news."""
 VERIFY_TIME = 20.0
 """Seconds for which the replicas must be healthy after a boot; a crash loop is, for a moment."""
-CHECK_RETRY_DELAY, CHECK_ATTEMPTS = 5.0, 4
+CHECK_RETRY_DELAY = 5.0
+CHECK_ATTEMPTS = 4
 MAX_TRACKED_COPIES = 16
 REPLACED = "current until an operator promoted another version"
 
@@ -159,7 +160,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
 
     def _track_volumes(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
         """Note changes of the unit and its volumes."""
-        local, unit = inputs.local, inputs.unit
+        local = inputs.local
+        unit = inputs.unit
         held = unit.all_volumes if local.is_assigned else record.unit.all_volumes
         unit = unit.limited_to({*held} - {*local.removed_volumes})
         if self._created == record.created:
@@ -198,7 +200,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(record.with_history(replace(record.history, marks=marks)))
 
     def _resolve_rivals(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
-        rival, is_running = inputs.primary, inputs.local.is_running
+        rival = inputs.primary
+        is_running = inputs.local.is_running
         is_outranked = _is_outranked(inputs, record)
         if rival and is_outranked and not rival.notice.is_checking:
             if rival.notice.is_chosen and rival.device in inputs.receivers:
@@ -225,7 +228,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         )
 
     def _goal(self, inputs: UnitInput, record: UnitRecord) -> MoveGoal | None:
-        local, request, slots = inputs.local, inputs.request, inputs.unit.slots
+        local = inputs.local
+        request = inputs.request
+        slots = inputs.unit.slots
         if not local.is_assigned:
             waiting = (e.device for e in inputs.peers if e.is_present and e.notice.is_waiting)
             owner = next(waiting, "") if inputs.now >= self._resend_at else ""
@@ -247,7 +252,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _step_move(
         self, inputs: UnitInput, record: UnitRecord, move: Move
     ) -> RecordChange | UnitDecision:
-        cause, mode, reason = move.goal.cause, None, record.return_reason
+        cause = move.goal.cause
+        mode = None
+        reason = record.return_reason
         if cause == "return" and not reason:
             why = inputs.local.problem or "it did not become healthy"
             return RecordChange(replace(record, return_reason=f"{inputs.name(inputs.me)}: {why}"))
@@ -274,12 +281,15 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         )
 
     def _fail(self, inputs: UnitInput, record: UnitRecord, move: Move) -> RecordChange:
-        self.move, self.has_failed, self._resend_at = None, True, inputs.now + RESEND_DELAY
+        self.move = None
+        self.has_failed = True
+        self._resend_at = inputs.now + RESEND_DELAY
         new = replace(record, peer="", may_return=False, return_reason="")
         return record_failure(inputs, new, move.target or move.goal.target, move.problem)
 
     def _replicate(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
-        settings, is_on_trial = inputs.settings, bool(record.peer)
+        settings = inputs.settings
+        is_on_trial = bool(record.peer)
         count = settings.copies if settings else 0
         standbys = self.schedule.choose(inputs, record.standbys, count)
         if inputs.exists and standbys != record.standbys:
@@ -381,7 +391,9 @@ def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | No
 
 def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
     """Return whether a neighbour's original counts instead of this one."""
-    rival, lineage, history = inputs.primary, record.lineage, record.history
+    rival = inputs.primary
+    lineage = record.lineage
+    history = record.history
     if rival is None:
         return False
     is_held = history.vanished or outdated.newer_device(inputs, history)
@@ -449,7 +461,8 @@ def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
 
 def _has_failed(inputs: UnitInput, record: UnitRecord) -> bool:
     """Return whether the current request has failed already."""
-    request, failure = inputs.request, record.failure
+    request = inputs.request
+    failure = record.failure
     return request is not None and failure is not None and failure.request == request.number
 
 

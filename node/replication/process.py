@@ -25,7 +25,8 @@ class ReplicationProcess:
 
     def __init__(self, notes: Path, *, is_unit: bool) -> None:
         """``notes`` lists paused containers. With ``is_unit``, systemd starts the process."""
-        self._notes, self._is_unit = notes, is_unit
+        self._notes = notes
+        self._is_unit = is_unit
         self._socket: socket.socket | None = None
         self._children: list[subprocess.Popen[bytes]] = []
         self._jobs = 0
@@ -79,7 +80,8 @@ class ReplicationProcess:
         raise ConnectionError("it ended unexpectedly")
 
     def _submit(self, request: JobRequest, sockets: list[socket.socket]) -> None:
-        message, descriptors = [msgspec.msgpack.encode(request)], [e.fileno() for e in sockets]
+        message = [msgspec.msgpack.encode(request)]
+        descriptors = [e.fileno() for e in sockets]
         with suppress(ConnectionError):
             socket.send_fds(self._connect(), message, descriptors)
             return

@@ -18,7 +18,8 @@ BUSY = "the device is working on that data; try again shortly"
 
 def promote(machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest) -> RecordChange:
     """Return the change that makes the device's own data the original, in place of a lost one."""
-    record, rival = inputs.record, inputs.primary
+    record = inputs.record
+    rival = inputs.primary
     if rival and (rival.notice.is_running or not record or record.role == "copy"):
         why = f"{inputs.name(rival.device)} has the original, and is online"
         raise _refusal(inputs, f"{why}; to replace it, choose a version with --from")
@@ -60,7 +61,9 @@ def choose_version(
 ) -> RecordChange:
     """Return the change that makes other volumes, or staged ones, the original."""
     require_replaceable(inputs)
-    record, copy, rival = inputs.record, machine.copy, inputs.primary
+    record = inputs.record
+    copy = machine.copy
+    rival = inputs.primary
     if record and record.role != "primary":
         _require_idle(machine, inputs)
     names = {each.name for each in volumes}
@@ -126,7 +129,9 @@ def _promote_original(
 def _promote_copy(
     machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest
 ) -> RecordChange:
-    record, state, copy = inputs.record, machine.state, machine.copy
+    record = inputs.record
+    state = machine.state
+    copy = machine.copy
     assert record and copy and isinstance(state, StandbyRules)  # noqa: S101, PT018 - as checked
     promoted = standby.promotion(inputs, record, copy)
     if copy.is_damaged and not request.allow_damaged:
@@ -136,7 +141,8 @@ def _promote_copy(
     if copy.is_damaged:
         text = "an operator promoted a damaged copy; files may be missing or changed"
         return RecordChange(promoted, text)
-    text, lag = "an operator promoted a copy", state.lag(machine.original, inputs.now)
+    text = "an operator promoted a copy"
+    lag = state.lag(machine.original, inputs.now)
     newer = inputs.name(outdated.newer_device(inputs, record.history))
     is_dated = lag != float("inf") and not newer
     if is_dated:
@@ -149,7 +155,8 @@ def _promote_copy(
 
 
 def _require_idle(machine: UnitMachine, inputs: UnitInput) -> None:
-    record, state = inputs.record, machine.state
+    record = inputs.record
+    state = machine.state
     if record is None:
         return
     if record.role == "copy" and machine.problem and not machine.order:

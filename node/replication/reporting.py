@@ -18,7 +18,8 @@ MAX_PROBLEM_CHARS = 2000
 
 def build_notice(machine: UnitMachine, inputs: UnitInput) -> Notice | None:
     """Return this device's gossip about a unit, or None if it has nothing to announce."""
-    record, decision = inputs.record, machine.decision
+    record = inputs.record
+    decision = machine.decision
     is_owner_lost = inputs.owner not in {"", inputs.me, *inputs.reachable} and inputs.settings
     notice = Notice(
         "none",
@@ -37,7 +38,8 @@ def build_notice(machine: UnitMachine, inputs: UnitInput) -> Notice | None:
         return _describe_copy(notice, machine, record)
     if decision.hold:
         return replace(notice, generation=record.lineage.generation)
-    lineage, state = record.lineage, machine.state
+    lineage = record.lineage
+    state = machine.state
     released = record.snapshot if record.role == "released" else None
     return replace(
         notice,
@@ -58,7 +60,8 @@ def build_notice(machine: UnitMachine, inputs: UnitInput) -> Notice | None:
 
 
 def _describe_copy(notice: Notice, machine: UnitMachine, record: UnitRecord) -> Notice:
-    copy, state = machine.copy if record.role == "copy" else record.snapshot, machine.state
+    copy = machine.copy if record.role == "copy" else record.snapshot
+    state = machine.state
     notice = replace(notice, declined=record.declined)
     if copy is None:
         is_known = machine.problem or (isinstance(state, StandbyRules) and state.is_inspected)
@@ -76,16 +79,19 @@ def _describe_copy(notice: Notice, machine: UnitMachine, record: UnitRecord) -> 
 
 def build_details(machine: UnitMachine, inputs: UnitInput) -> NoticeDetails:
     """Return a unit's volumes and, from a primary, what becomes of the copies that get no syncs."""
-    record, state = inputs.record, machine.state
+    record = inputs.record
+    state = machine.state
     # The replicas of an unreplicated workload have different data under the same names.
     is_unique = inputs.settings or not inputs.exists
     unit = record.unit if record else inputs.unit
     details = NoticeDetails(notices.volume_hashes(unit) if is_unique else ())
     if not (record and isinstance(state, PrimaryRules) and state.has_begun):
         return details
-    superseded, diverged = set(), set()
+    superseded = set()
+    diverged = set()
     for peer in inputs.copies:
-        notice, name = peer.notice, notices.position_hash(peer.notice.position)
+        notice = peer.notice
+        name = notices.position_hash(peer.notice.position)
         if not record.lineage.descends_from(notice.position, record.sync):
             if inputs.local.is_running and notice.generation < record.lineage.generation:
                 diverged.add(name)
@@ -100,7 +106,9 @@ def build_details(machine: UnitMachine, inputs: UnitInput) -> NoticeDetails:
 
 def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
     """Return a unit's entry for the status report; None if the device has no part in it."""
-    record, decision, copy = inputs.record, machine.decision, machine.copy
+    record = inputs.record
+    decision = machine.decision
+    copy = machine.copy
     failure = record.failure if record and decision.move == "failed" else None
     failure = machine.unsaved_failure or failure
     if inputs.is_detached or (record is None and not (decision.is_waiting or failure)):
@@ -154,7 +162,9 @@ def _with_hold(
 def _with_copies(
     status: DataStatus, machine: UnitMachine, inputs: UnitInput, record: UnitRecord
 ) -> DataStatus:
-    state, settings, standbys = machine.state, inputs.settings, record.standbys
+    state = machine.state
+    settings = inputs.settings
+    standbys = record.standbys
     if not (isinstance(state, PrimaryRules) and settings):
         return status
     problem = state.schedule.problem(inputs, standbys, settings.copies)

@@ -81,7 +81,8 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
 
     async def _demote(self, snapshot: Snapshot | None, cause: Cause) -> list[str]:
         """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
-        existing, key = await self._existing(self.unit), self.unit.key
+        existing = await self._existing(self.unit)
+        key = self.unit.key
         if snapshot is None:
             notes = await self._keep_as_diverged(existing.values(), cause)
             await self._run(DeleteJob())
@@ -134,7 +135,8 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
         return notes
 
     async def _set_aside(self, folders: Mapping[VolumeSpec, str], cause: Cause) -> list[str]:
-        deployment, notes = self.unit.deployment, []
+        deployment = self.unit.deployment
+        notes = []
         filled = {k: v for k, v in folders.items() if not podman_volumes.is_empty(v)}
         empty = tuple(sorted({*self.unit.volumes} & {e.name for e in folders if e not in filled}))
         for spec, folder in filled.items():

@@ -52,7 +52,9 @@ class ReplicationService:
         has_hub: Callable[[], bool],
         on_volumes_changed: Callable[[], None],
     ) -> None:
-        self._loop, self._agent, self._run = loop, loop.agent, settings.run
+        self._loop = loop
+        self._agent = loop.agent
+        self._run = settings.run
         self._on_volumes_changed = on_volumes_changed
         self._process = ReplicationProcess(settings.pause_folder, is_unit=settings.guard == "unit")
         self.volumes = PodmanVolumes(settings.podman, self._container_ids, loop.wakeup.set)
@@ -92,7 +94,8 @@ class ReplicationService:
     @asynccontextmanager
     async def snapshot(self, folder: Path, slots: Iterable[str]) -> AsyncIterator[Path]:
         """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
-        store, name = await self.volumes.store_folder(), _new_backup_folder()
+        store = await self.volumes.store_folder()
+        name = _new_backup_folder()
         slots = tuple(slots)
         job = jobs.BackupJob(volumes={"volume": str(folder)}, writers=self._writers(slots))
         try:
@@ -336,7 +339,8 @@ class ReplicationService:
             position, taken_at = msgspec.json.decode(content, type=tuple[Position, float])
             if position == snapshot.position:
                 return taken_at
-        now, wall = self._loop.clock(), self._agent.device.clock()
+        now = self._loop.clock()
+        wall = self._agent.device.clock()
         is_set = wall >= max(
             snapshot.taken_at, self._agent.ledger.floor
         ) and clock.is_clock_synchronised(now)

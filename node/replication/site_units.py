@@ -30,7 +30,8 @@ def find_units(
     site: SiteObservation, records: Collection[UnitRecord], joinable: Collection[str]
 ) -> SiteUnits:
     """Return the units; ``joinable`` is as in `Grouping`."""
-    result, deployments = SiteUnits(), _deployments_in_use(site)
+    result = SiteUnits()
+    deployments = _deployments_in_use(site)
     for record in records:
         spec = units.describe_unit(record.unit, deployments)
         is_detached = record.history.is_retired or spec.settings is not None
@@ -57,7 +58,8 @@ def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
     newest = agent.ledger.deployments
     running: dict[str, Deployment] = {}
     for slot, version in sorted(_running_revisions(site).items(), key=lambda each: each[1]):
-        name, workload = deployment_of(slot), workload_of(slot)
+        name = deployment_of(slot)
+        workload = workload_of(slot)
         revision = agent.revisions.get((name, version))
         if revision and any(e.replicate and e.name == workload for e in revision.workloads):
             running[name] = revision
@@ -135,11 +137,15 @@ def _idle_units(
 def _add_move_requests(
     result: SiteUnits, site: SiteObservation, deployments: Mapping[str, Deployment]
 ) -> None:
-    agent, ledger, failover = site.agent, site.agent.ledger, site.failover
-    node, anonymous = ledger.nodes.get(ledger.me), site.anonymous_volume_users()
+    agent = site.agent
+    ledger = site.agent.ledger
+    failover = site.failover
+    node = ledger.nodes.get(ledger.me)
+    anonymous = site.anonymous_volume_users()
     is_leaving = site.is_leaving and ledger.me not in failover.in_downtime
     for local in units.local_units(deployments, agent.assigned):
-        name, deployment = local.unit.id, deployments[local.unit.deployment]
+        name = local.unit.id
+        deployment = deployments[local.unit.deployment]
         known = result.specs.get(name)
         spec = known if known and known.settings else local
         request = units.find_move_request(spec, deployment, node, agent.assigned, ledger.names)

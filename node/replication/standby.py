@@ -100,7 +100,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
 
     def admit(self, inputs: UnitInput, sender: str, offer: SyncOffer) -> RecordChange | str:
         """Return the record with which a sync is received, or why it is refused for now."""
-        copy, new = self.copy, offer.snapshot
+        copy = self.copy
+        new = offer.snapshot
         self._return_reason = offer.return_reason
         if copy is None:
             return accept_sync(inputs.record, sender, offer)
@@ -160,7 +161,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         self, inputs: UnitInput, original: OriginalTracker
     ) -> RecordChange | UnitDecision:
         """Delete a surplus copy if the original has all of it, or else keep it as diverged."""
-        copy, own = self.copy, inputs.local_original
+        copy = self.copy
+        own = inputs.local_original
         is_contained = copy and own and own.lineage.descends_from(copy.position, own.sync)
         if copy is None or is_contained or _is_superseded(inputs, copy):
             return UnitDecision(order=DeleteOrder(), hold="retired")
@@ -186,7 +188,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
 
     def _is_unneeded(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether the primary has all of the copy's history, and enough other copies."""
-        primary, me = inputs.primary, device_hash(inputs.me)
+        primary = inputs.primary
+        me = device_hash(inputs.me)
         if primary is None or not primary.notice.is_settled or me in primary.notice.standbys:
             return False
         if (
@@ -207,7 +210,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     def _wait(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> UnitDecision:
-        lag, history = self.lag(original, inputs.now), record.history
+        lag = self.lag(original, inputs.now)
+        history = record.history
         decision = waiting.wait_for_data(inputs, original, self.copy, lag)
         device = outdated.newer_device(inputs, history)
         if not (device and self.copy and inputs.settings) or original.lost_at is None:
@@ -307,7 +311,8 @@ def _is_better(peer: PeerData, copy: Snapshot, me: str) -> bool:
 
 
 def _is_superseded(inputs: UnitInput, copy: Snapshot) -> bool:
-    primary, own = inputs.primary, copy.position
+    primary = inputs.primary
+    own = copy.position
     if primary is None or not primary.notice.is_settled or not primary.details.covers(inputs.unit):
         return False
     parent = primary.notice.parent

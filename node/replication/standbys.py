@@ -110,7 +110,8 @@ class StandbySchedule(Struct):
             if device in inputs.reachable:
                 state.check_copy(now, is_announced=device in with_copy)
             elif inputs.has_met_peers:
-                state.problem, state.failing_since = UNREACHABLE, state.failing_since or now
+                state.problem = UNREACHABLE
+                state.failing_since = state.failing_since or now
         self.states = {
             device: state
             for device, state in self.states.items()
@@ -146,7 +147,8 @@ class StandbySchedule(Struct):
             self.states[device] = StandbyState(taken_at=result.taken_at)
             return
         state.failures += 1
-        state.problem, state.is_refused = result.problem, result.is_refused
+        state.problem = result.problem
+        state.is_refused = result.is_refused
         state.failing_since = (state.failing_since or now) if result.is_remote else None
         # A local failure may have paused the workload, so it is repeated less often.
         delay = 2.0 ** min(state.failures - 1, 20) * (0.5 if result.is_remote else 2.0)
@@ -154,7 +156,8 @@ class StandbySchedule(Struct):
 
     def forget_copies(self) -> None:
         """Note that the standbys' copies are not of the current data."""
-        self.states, self.inherited = {}, ()
+        self.states = {}
+        self.inherited = ()
 
     def is_complete(self, standbys: tuple[str, ...], count: int) -> bool:
         """Return whether enough standbys have a copy, and their last sync worked."""

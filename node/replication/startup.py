@@ -28,7 +28,8 @@ def check_order(record: UnitRecord, *, is_boot: bool) -> CheckOrder:
 
 def begin_epoch(inputs: UnitInput, record: UnitRecord, check: DiskCheck) -> UnitRecord:
     """Return the record with which the original is used, after a check of its disk."""
-    history, is_boot = record.history, check.order.is_boot
+    history = record.history
+    is_boot = check.order.is_boot
     in_use = {*history.copy_epochs.values(), *inputs.copy_epochs}
     lineage = record.lineage.resume(_last_sync(record, check), inputs.new_epoch, in_use)
     history = replace(
@@ -47,7 +48,8 @@ def begin_epoch(inputs: UnitInput, record: UnitRecord, check: DiskCheck) -> Unit
 
 def find_hold(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
     """Return why stopped replicas must not start from the original, if they must not."""
-    history, is_assigned = record.history, inputs.local.is_assigned
+    history = record.history
+    is_assigned = inputs.local.is_assigned
     if history.vanished:
         reason = _describe_vanished(inputs, history.vanished)
         return UnitDecision(wait=reason, hold="vanished", is_waiting=is_assigned)

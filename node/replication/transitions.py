@@ -26,8 +26,10 @@ def step_released(
     inputs: UnitInput, record: UnitRecord, state: Released
 ) -> RecordChange | UnitDecision:
     """Wait until the target has promoted its copy, or certainly will not."""
-    rival, notice = inputs.primary, inputs.notice_of(record.peer)
-    name, sync = inputs.name(record.peer), record.snapshot.sync if record.snapshot else 0
+    rival = inputs.primary
+    notice = inputs.notice_of(record.peer)
+    name = inputs.name(record.peer)
+    sync = record.snapshot.sync if record.snapshot else 0
     if rival and rival.notice.generation > record.lineage.generation:
         return RecordChange(replace(record, role="demoting"))
     is_newest = inputs.highest_generation <= record.lineage.generation
@@ -73,7 +75,8 @@ def step_transition(
 
 
 def _order(inputs: UnitInput, record: UnitRecord, *, has_failed: bool) -> RoleOrder:
-    snapshot, history = record.snapshot, record.history
+    snapshot = record.snapshot
+    history = record.history
     if history.replacement:
         return GatherOrder(history.replacement, history.cause)
     if snapshot and record.role == "promoting":

@@ -182,7 +182,8 @@ def _groups(deployment: Deployment, members: Mapping[str, Workload]) -> list[dic
         joined = {slot: workload}
         for group in [each for each in groups if each[0] & links]:
             groups.remove(group)
-            links, joined = links | group[0], group[1] | joined
+            links = links | group[0]
+            joined = group[1] | joined
         groups.append((links, joined))
     return [group for _, group in groups]
 

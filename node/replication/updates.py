@@ -36,7 +36,8 @@ class UpdateGate(Struct):
 
     def allowed_revision(self, inputs: UnitInput) -> int | None:
         """Return the highest revision that may start on this device; None for any."""
-        record, primary = inputs.record, inputs.primary
+        record = inputs.record
+        primary = inputs.primary
         if record and record.role == "primary":
             applied = record.history.marks.applied
         else:
@@ -50,7 +51,8 @@ class UpdateGate(Struct):
         self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule, *, can_sync: bool
     ) -> Marks:
         """Return a primary's marks, which change when a new revision may start."""
-        marks, new = self._with_outcome(inputs, record.history.marks), inputs.newest
+        marks = self._with_outcome(inputs, record.history.marks)
+        new = inputs.newest
         if not marks.applied:
             number = inputs.local.revision or new.number
             return replace(marks, applied=number, revision=number, spec=new.spec, is_updating=True)

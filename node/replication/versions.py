@@ -16,7 +16,9 @@ from node.replication.inputs import UnitInput
 from node.replication.models import Unit, VolumeSpec
 from node.replication.service import ReplicationService
 
-IDLE_TIMEOUT, SWAP_TIMEOUT, POLL_INTERVAL = 25.0, 600.0, 0.1
+IDLE_TIMEOUT = 25.0
+SWAP_TIMEOUT = 600.0
+POLL_INTERVAL = 0.1
 
 
 async def wait_until(is_done: Callable[[], object], seconds: float) -> bool:
@@ -43,15 +45,18 @@ class VersionPromoter:
     def __init__(
         self, service: ReplicationService, request: PromoteVolumeRequest, source: VolumeVersion
     ) -> None:
-        self._service, self._coordinator = service, service.coordinator
-        self._request, self._source = request, source
+        self._service = service
+        self._coordinator = service.coordinator
+        self._request = request
+        self._source = source
         self._problem = f"cannot promote {request.reference}"
 
     async def run(self) -> str:
         """Make the version the original; return a line for the user."""
         coordinator = self._coordinator
         inputs = coordinator.require_unit(self._request)
-        unit, record = inputs.unit, inputs.record
+        unit = inputs.unit
+        record = inputs.record
         promotion.require_replaceable(inputs)
         if unit.id in coordinator.reserved or (record and record.is_in_transit):
             raise ConfigError(f"{self._problem}: {promotion.BUSY}")
@@ -74,7 +79,8 @@ class VersionPromoter:
         return self._coordinator.promote(self._request)
 
     async def _promote_other(self, unit: Unit) -> str:
-        request, staging = self._request, role_changes.staging_folder(unit)
+        request = self._request
+        staging = role_changes.staging_folder(unit)
         await self._service.require(staging, DeleteJob())
         try:
             if self._source.kind == "volumes":
@@ -95,9 +101,11 @@ class VersionPromoter:
 
     async def _describe_volumes(self, unit: Unit) -> tuple[tuple[VolumeSpec, ...], set[str]]:
         """Return the chosen volumes under their new names, and those that the version had empty."""
-        listing, sources = await self._service.volumes.listing(), self._source.volumes
+        listing = await self._service.volumes.listing()
+        sources = self._source.volumes
         present = podman_volumes.unit_volumes(listing, unit)
-        specs, empty = [], set[str]()
+        specs = []
+        empty = set[str]()
         for name, source in sources.items():
             volume = podman_volumes.find_volume(listing, unit.deployment, source)
             if volume is None and source == name:  # declared, but not created yet

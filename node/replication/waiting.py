@@ -67,7 +67,8 @@ def wait_for_data(
     inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None = None, lag: float = 0.0
 ) -> UnitDecision:
     """Ask for the data, or hand the replicas to the neighbour that keeps it."""
-    primary, is_assigned = inputs.primary, inputs.local.is_assigned
+    primary = inputs.primary
+    is_assigned = inputs.local.is_assigned
     if is_assigned and starts_empty(inputs):
         return UnitDecision(wait="discarding the copy of a cancelled move", is_timed=True)
     is_kept = primary and (primary.notice.is_running or primary.notice.has_failed)
@@ -90,7 +91,8 @@ def starts_empty(inputs: UnitInput) -> bool:
 
 def describe_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> str:
     """Return why the data here does not start, given the device that has newer data."""
-    name, notice = inputs.name(device), inputs.notice_of(device)
+    name = inputs.name(device)
+    notice = inputs.notice_of(device)
     if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
         remedy = f"to start from it: {inputs.promote_command(best)}"
         return f"the data here is older than the copy on {best}; {remedy}"
@@ -114,7 +116,8 @@ def _describe_wait(
     if missing := copy.missing_volumes(inputs.unit):
         state = f"lacks volume {missing[0]}, which would start empty"
     elif copy.is_damaged:
-        state, promote = DAMAGED, f"{promote} --allow-damaged"
+        state = DAMAGED
+        promote = f"{promote} --allow-damaged"
     elif lag == float("inf"):
         state = "is of unknown age"
     else:

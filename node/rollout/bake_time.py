@@ -209,7 +209,8 @@ class BakeTracker(Struct):
         passed: list[str] = []
         failing: dict[str, str] = {}
         for slot, watch in self.state.watched.items():
-            sample, criteria = by_slot.get(slot), self.criteria.get(slot)
+            sample = by_slot.get(slot)
+            criteria = self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_watched_replicas` has not supplied its criteria yet
             timer = self._update_timer(slot, watch.version, sample, now)
@@ -236,7 +237,8 @@ class BakeTracker(Struct):
         watch = watched.pop(slot, None)
         if watch is None:
             return None
-        name, at = deployment_of(slot), max(0.0, at)
+        name = deployment_of(slot)
+        at = max(0.0, at)
         failure = Failure(slot=slot, deployment=name, version=watch.version, at=at, reason=reason)
         history = failures.add_failure(self.state.bad, self.state.lines, failure, log)
         self.state = replace(self.state, watched=watched, bad=history.bad, lines=history.lines)
@@ -302,7 +304,8 @@ class BakeTracker(Struct):
         return timer
 
     def _mark_passed(self, slot: str) -> None:
-        watched, before = {**self.state.watched}, {**self.state.before}
+        watched = {**self.state.watched}
+        before = {**self.state.before}
         version = watched.pop(slot).version
         before.pop(slot, None)
         bad = {key: e for key, e in self.state.bad.items() if e.slot != slot or e.version > version}

@@ -339,7 +339,8 @@ class DisruptionBudget(Struct, kw_only=True):
             self._silent.clear()
             return []
         if self._asking_since is None:
-            self._asking_since, self._asks_at = now, now
+            self._asking_since = now
+            self._asks_at = now
         if now < self._asks_at:
             return []
         waited = now - self._asking_since
@@ -367,14 +368,16 @@ class DisruptionBudget(Struct, kw_only=True):
         long_ago = now - 2 * inputs.timeout
         if any(since > long_ago for since in self._ahead.values()):
             return False
-        taken, replicas = inputs.down, inputs.replicas
+        taken = inputs.down
+        replicas = inputs.replicas
         for peer in _sorted(inputs):
             if peer.is_reachable:
                 taken += peer.intent.down if peer.intent else 0
                 replicas += peer.replicas
             else:
                 missing = self._weigh_unreachable(peer, inputs, now)
-                taken, replicas = taken + missing.taken, replicas + missing.replicas
+                taken = taken + missing.taken
+                replicas = replicas + missing.replicas
         return taken < self._allowed(inputs, replicas)
 
     def _wake_at(self, now: float) -> float | None:

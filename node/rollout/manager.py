@@ -232,12 +232,14 @@ class RolloutManager(Struct, kw_only=True):
 
     def is_window_open(self, window: Window | None) -> bool:
         """Return whether there is no maintenance window, or it is open by a clock that is set."""
-        at, node = self._time(), self.device.name
+        at = self._time()
+        node = self.device.name
         return window is None or revision_rules.is_maintenance_window_open(window, at, node)
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
-        ledger, deployment = self._ledger, deployment_of(slot)
+        ledger = self._ledger
+        deployment = deployment_of(slot)
         if ledger.trust is None:
             return None
         owner = ledger.owner(f"deployment/{deployment}") or ""

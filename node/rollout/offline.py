@@ -89,7 +89,8 @@ def _choose_revision(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> ReplicaPlace | None:
     """Return the replica at the revision that it should run now, or None if it should not run."""
-    newest, gates = _in_rollout(place, rules), rules.device.rollout_gates
+    newest = _in_rollout(place, rules)
+    gates = rules.device.rollout_gates
     if newest is None or place.version != newest.version:
         return place
     if (place.slot, place.version) in gates.failed_slots:
@@ -108,7 +109,8 @@ def _choose_revision(
 
 def _may_begin(newest: Deployment, rules: PlacementRules, *, has_window: bool = True) -> bool:
     """Return whether this device may begin a revision; ``has_window`` also checks the time."""
-    gates, name = rules.device.rollout_gates, rules.device.name
+    gates = rules.device.rollout_gates
+    name = rules.device.name
     has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
     if has_failed or gates.is_catching_up:
         return False

@@ -193,8 +193,10 @@ class SecretRotation(Struct, kw_only=True):
             self._begin(first, candidates[first])
 
     def _bake(self, sample: RotationSample, deployment: Deployment | None, now: float) -> None:
-        status, probed_at = sample.status, sample.probed_at
-        pin, timer = self.pins[status.slot], self._timers.pop(status.slot, None)
+        status = sample.status
+        probed_at = sample.probed_at
+        pin = self.pins[status.slot]
+        timer = self._timers.pop(status.slot, None)
         started_at = timer.started_at if timer else now
         since = timer.healthy_since if timer and timer.process_key == sample.process_key else None
         if status.healthy and sample.has_values and probed_at is not None:
@@ -204,7 +206,8 @@ class SecretRotation(Struct, kw_only=True):
                 self.pins[status.slot] = SecretPin(versions=pin.target)
                 return
         else:
-            since, late_at = None, started_at + rules.deadline(deployment)
+            since = None
+            late_at = started_at + rules.deadline(deployment)
             if not pin.problem and (sample.is_failing or now >= late_at):
                 problem = sample.problem or "not healthy within progress_deadline"
                 pin = self.pins[status.slot] = replace(pin, problem=problem[:MAX_REASON_LENGTH])

@@ -309,7 +309,9 @@ class RevisionChange(Struct, frozen=True, kw_only=True):
 
 def needs_update_permit(change: RevisionChange) -> bool:
     """Return whether a change stops a replica that the disruption budget covers."""
-    place, current, newest = change.place, change.current, change.newest
+    place = change.place
+    current = change.current
+    newest = change.newest
     if current is None or current.version == place.version or newest is None:
         return False
     if newest.rollout is None or not newest.fallback or change.has_failed:

@@ -50,7 +50,8 @@ class JobEventEmitter(Protocol):
 
 WRITE_RETRY_INTERVAL = 10.0
 """Seconds between retries after a failed write."""
-DAMAGED_FILE_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
+DAMAGED_FILE_SUFFIX = ".damaged"
+INBOX_FOLDER = "messages"
 BOOT_ID_FILE_SUFFIX = ".boot"
 """The suffix of the file that stores the kernel's boot ID for a workflow step's last attempt."""
 NOT_SUBSCRIBED_YET = "connecting to the MQTT broker"
@@ -290,7 +291,8 @@ class JobScheduler(Struct, kw_only=True):
         """Remove finished messages from the queue, and return the next one's number."""
         if replica.workload.run is None or not replica.workload.run.is_function:
             return 0
-        inbox, runs = self.inbox(replica.slot), self.history(replica.slot).runs
+        inbox = self.inbox(replica.slot)
+        runs = self.history(replica.slot).runs
         finished = {e.letter: e.state for e in runs if e.letter and not e.is_running_or_due}
         for number, state in finished.items():
             inbox.finish(number, is_done=state == "done")
@@ -345,7 +347,8 @@ class JobScheduler(Struct, kw_only=True):
                 yield each.slot, job
 
     def _is_finished_elsewhere(self, job: Replica) -> bool:
-        runs, finished = self.history(job.slot).runs, (job.ended, job.other_runs.failed)
+        runs = self.history(job.slot).runs
+        finished = (job.ended, job.other_runs.failed)
         return bool(runs) and any(
             state_machine.is_covered_by(runs[-1], e, self.wall()) for e in finished
         )
@@ -377,7 +380,8 @@ class JobScheduler(Struct, kw_only=True):
 
     def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobObservation) -> bool:
         """Return whether a run must wait for its output to be synced."""
-        run, folder = self.history(slot).unfinished_run, self._output(slot)
+        run = self.history(slot).unfinished_run
+        folder = self._output(slot)
         next_run = after.unfinished_run
         is_over = run is not None and (not next_run or next_run.name != run.name)
         has_any = 0 < observed.output_bytes <= run_mounts.MAX_JOB_OUTPUT_BYTES
@@ -446,7 +450,8 @@ class JobScheduler(Struct, kw_only=True):
 
     def now(self) -> JobObservation:
         """Return the current time, and whether the clock is synchronised."""
-        wall, since_boot = self.wall(), self.clock()
+        wall = self.wall()
+        since_boot = self.clock()
         has_clock = wall >= self.floor() and clock.is_clock_synchronised(since_boot)
         return JobObservation(wall=wall, since_boot=since_boot, has_clock=has_clock)
 

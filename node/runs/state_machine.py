@@ -34,7 +34,8 @@ from node.runs import voter_notes
 from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS, JobRecord, JobRun, RunState
 from node.runs.workflow import StepState
 
-INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 600.0
+INITIAL_BACKOFF = 10.0
+MAX_BACKOFF = 600.0
 MAX_BACKOFF_DOUBLINGS = 10  # past the longest pause; keeps the power small
 EXIT_REPORT_TIMEOUT = 2.0
 """Seconds to wait for Podman to report a process's exit."""
@@ -252,7 +253,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def merge_previous_owner(self) -> None:
         """Add the runs that finished on the job's previous device to its history."""
-        ended, is_scheduled = self.job.ended, bool(self.job.run.at)
+        ended = self.job.ended
+        is_scheduled = bool(self.job.run.at)
         if is_scheduled and ended > self.now.wall + MAX_CLOCK_BACKWARD_JUMP:
             return  # that time is in the future
         if ended > self.record.ended:
@@ -337,7 +339,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def unassign(self, run: JobRun) -> None:
         """End a manual run that no other device knows of. Any other run stays open for a retry."""
-        job, container = self.job, self.now.container
+        job = self.job
+        container = self.now.container
         was_running = run.state == "running"
         if was_running and container is not None and _has_succeeded(run, container):
             self._end(run, container)
@@ -367,7 +370,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def open_message(self) -> None:
         """Create a run for the next message in the job's queue."""
-        job, number = self.job, self.job.next_message
+        job = self.job
+        number = self.job.next_message
         if not number or self.record.unfinished_run is not None or job.has_pending_steps:
             return
         name = _message_run_name(job, number)
@@ -381,7 +385,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def schedule(self) -> None:
         """Create a scheduled run that is due; skip it if another run is still in progress."""
-        job, now = self.job, self.now
+        job = self.job
+        now = self.now
         if not now.has_clock:
             return
         if self.record.handled > now.wall + MAX_CLOCK_BACKWARD_JUMP:
@@ -413,7 +418,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def _skip_other_runs(self) -> None:
         """Skip the scheduled runs that failed on the previous device, or may have run there."""
-        other, wall = self.job.other_runs, self.now.wall
+        other = self.job.other_runs
+        wall = self.now.wall
         failed = other.failed if other.failed <= wall + MAX_CLOCK_BACKWARD_JUMP else 0
         is_new_owner = self.record.handled <= max(self.job.ended, failed)
         until = float(max(failed, min(other.unsaved_until, wall)))
@@ -490,7 +496,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def _emit_result(self, run: JobRun, outcome: str, text: str) -> None:
         """Emit the event for a finished attempt."""
-        text, code = f"{run.name} {text}", max(0, run.code)
+        text = f"{run.name} {text}"
+        code = max(0, run.code)
         self._emit(
             text, run=run.name, outcome=outcome, attempt=run.attempts, code=code, took=run.took
         )

@@ -50,7 +50,8 @@ class Workflow(Struct, frozen=True, kw_only=True):
 
     def has_pending_steps(self, name: str) -> bool:
         """Return whether any step after a job is still pending or running."""
-        seen, left = {name}, [name]
+        seen = {name}
+        left = [name]
         while left:
             before = left.pop()
             for other, needs in self.needs.items():

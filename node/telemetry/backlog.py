@@ -70,7 +70,8 @@ def _importance(entry: BacklogEntry) -> tuple[bool, float, str]:
 
 
 def _most_important(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[BacklogEntry, ...]:
-    selected, room = [], max_bytes
+    selected = []
+    room = max_bytes
     for entry in sorted(entries, key=_importance, reverse=True):
         if (needed := size_on_disk([entry])) <= room:
             selected.append(entry)

@@ -13,7 +13,8 @@ from edge.errors import StoreError
 from edge.telemetry import messages
 from node.telemetry.backlog import BacklogEntry
 
-BACKLOG_FILE, BACKLOG_FILE_MAX_BYTES = "telemetry.jsonl", 1024 * 1024
+BACKLOG_FILE = "telemetry.jsonl"
+BACKLOG_FILE_MAX_BYTES = 1024 * 1024
 
 
 def load(path: Path) -> tuple[BacklogEntry, ...]:

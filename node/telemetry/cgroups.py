@@ -8,7 +8,8 @@ them, so both are checked.
 CGROUP_ROOT = "sys/fs/cgroup"
 CGROUP_UNIFIED_ROOT = f"{CGROUP_ROOT}/unified"
 """Where systemd mounts cgroup v2 next to v1."""
-NANOS_PER_SECOND, MICROS_PER_SECOND = 1e9, 1e6
+NANOS_PER_SECOND = 1e9
+MICROS_PER_SECOND = 1e6
 
 
 def controller_paths(text: str) -> dict[str, tuple[str, ...]]:

@@ -20,7 +20,8 @@ from edge.telemetry.aggregation import SeriesSummary
 from node.telemetry import custom_metrics
 from node.telemetry.custom_metrics import MAX_CUSTOM_METRICS, ErrorResponse
 
-SOCKETS_FOLDER, SOCKET_NAME = "published", "telemetry.sock"
+SOCKETS_FOLDER = "published"
+SOCKET_NAME = "telemetry.sock"
 REQUEST_TIMEOUT = 1.0
 """Seconds for a workload to send its whole request."""
 MIN_REQUEST_INTERVAL = 0.05
@@ -48,7 +49,8 @@ class CustomMetricsServer(Struct):
 
     def take(self) -> Mapping[str, Mapping[str, SeriesSummary]]:
         """Return and clear the published metrics, by ``deployment/workload``."""
-        published, self._published = self._published, {}
+        published = self._published
+        self._published = {}
         return published
 
     def remove_unused_socket_folders(self, deployments: Collection[str]) -> None:
@@ -88,7 +90,8 @@ class CustomMetricsServer(Struct):
             await asyncio.sleep(MIN_REQUEST_INTERVAL)
 
     async def _answer(self, name: str, connection: socket.socket) -> bytes:
-        loop, data = asyncio.get_running_loop(), b""
+        loop = asyncio.get_running_loop()
+        data = b""
         while (body := custom_metrics.parse_body(data)) is None:
             more = await loop.sock_recv(connection, custom_metrics.REQUEST_MAX_BYTES)
             if not more:

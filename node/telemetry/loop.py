@@ -104,7 +104,8 @@ class MetricsReporter:
         if now < self._sample_at:
             return
         elapsed = 0.0 if math.isnan(self._measured_at) else now - self._measured_at
-        self._measured_at, self._sample_at = now, now + self.profile.sample_every
+        self._measured_at = now
+        self._sample_at = now + self.profile.sample_every
         for workload, series in self.measure(now).items():
             self._pending.add(workload, MetricsWindow(at=now, lasts=elapsed, series=series))
 
@@ -134,7 +135,8 @@ class MetricsReporter:
         entry = backlog.next_to_send(self.buffered)
         if entry is None:
             return
-        leaf, share = messages.BUFFERED_TOPIC_SUFFIX, BACKLOG_BANDWIDTH_SHARE
+        leaf = messages.BUFFERED_TOPIC_SUFFIX
+        share = BACKLOG_BANDWIDTH_SHARE
         if not await self._send_within_budget(leaf, entry.encoded, share=share):
             self._backlog_after = self._sample_at
             return

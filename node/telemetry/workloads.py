@@ -45,7 +45,8 @@ class WorkloadSampler(Struct, kw_only=True):
     ) -> dict[str, dict[str, float]]:
         """Return ``deployment/workload`` → metrics; ``now`` is monotonic."""
         metrics: dict[str, dict[str, float]] = {}
-        before, self._before = self._before, {}
+        before = self._before
+        self._before = {}
         for container in containers:
             if not container.is_running:
                 continue

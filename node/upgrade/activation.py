@@ -44,11 +44,9 @@ class UpgradeActivator(Struct):
         if self._service is not None:
             self._service.wakeup.set()
         elif record := self.context.exchange.read_record():
-            before, self._status = (
-                self._status,
-                UpgradeStatus(
-                    system=record.system, architecture=record.architecture, capacity=record.capacity
-                ),
+            before = self._status
+            self._status = UpgradeStatus(
+                system=record.system, architecture=record.architecture, capacity=record.capacity
             )
             if self.context.agent.ledger.upgrade or record.running or record.phase != "idle":
                 from node.upgrade.service import UpgradeService

@@ -49,7 +49,8 @@ class Step(Struct, frozen=True):
 
 def next_step(inputs: UpgradeInput) -> Step:
     """Return the next step. Only a signed upgrade starts one; the hub can only delay it."""
-    record, upgrade = inputs.record, inputs.upgrade
+    record = inputs.record
+    upgrade = inputs.upgrade
     if record.phase == "trial":
         return Step(UpgradeState.VERIFYING, is_revert=record.is_revert)
     if record.phase == "control":
@@ -71,7 +72,8 @@ def next_step(inputs: UpgradeInput) -> Step:
 
 def build_status(inputs: UpgradeInput, step: Step) -> UpgradeStatus:
     """Return the status for the hub. An attempt that is under way keeps its own upgrade number."""
-    record, upgrade = inputs.record, inputs.upgrade
+    record = inputs.record
+    upgrade = inputs.upgrade
     is_current = upgrade is not None and record.phase not in {"trial", "control"}
     target = upgrade.target if upgrade and is_current else record.target
     is_started = (record.target, record.is_revert) == (target, step.is_revert)
@@ -116,7 +118,8 @@ def _revert_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> St
 
 
 def _install_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> Step:
-    record, permit = inputs.record, inputs.permit
+    record = inputs.record
+    permit = inputs.permit
     if record.running == release:
         # A release that has just failed still runs for a moment. It must not open later waves.
         return Step(UpgradeState.PENDING if is_rolling_back(record) else UpgradeState.COMMITTED)
@@ -149,7 +152,9 @@ def _outdated_reason(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -
 
 
 def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> Step:
-    record, permit, key = inputs.record, inputs.permit, (upgrade.target, is_revert)
+    record = inputs.record
+    permit = inputs.permit
+    key = (upgrade.target, is_revert)
     if not inputs.is_authorised:
         reason = "the operator who signed the upgrade is no longer authorised; sign a new one"
         return Step(UpgradeState.BLOCKED, reason, is_revert=is_revert)

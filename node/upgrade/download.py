@@ -36,7 +36,8 @@ class ReleaseDownloader(Struct, kw_only=True):
 
         After an error or a cancellation, the next call resumes.
         """
-        exchange, image_id = self.exchange, releases.release_id(release)
+        exchange = self.exchange
+        image_id = releases.release_id(release)
         is_package = release.system == releases.PACKAGE_SYSTEM
         local_blobs.remove_all_except(exchange, (release, running if is_package else None))
         job = DownloadJob(

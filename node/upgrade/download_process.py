@@ -78,7 +78,9 @@ def check(job: DownloadJob) -> None:
 
 def _download_blob(job: DownloadJob, source: PackSource, path: Path, *, is_uplink: bool) -> None:
     """Download one blob. After wrong data, try without saved pieces, and then without bases."""
-    blob, bases, pieces = job.blobs[str(path)], job.bases, path.with_suffix(".pieces")
+    blob = job.blobs[str(path)]
+    bases = job.bases
+    pieces = path.with_suffix(".pieces")
     room = job.reserve + PIECE_BYTES + sum(each.size for each in job.blobs.values())
     while True:
         attempt = PackDownload(

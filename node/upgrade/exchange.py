@@ -50,7 +50,8 @@ class Exchange(Struct, frozen=True):
 
     def write_record(self, record: Record) -> None:
         """Save the updater's state durably. On a full disk, overwrite the file in place."""
-        path, content = self.updater_folder / "record.json", msgspec.json.encode(record)
+        path = self.updater_folder / "record.json"
+        content = msgspec.json.encode(record)
         try:
             files.write(path, content + RECORD_PADDING)
         except StoreError:

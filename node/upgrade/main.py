@@ -63,7 +63,8 @@ def main() -> None:
 def load_upgrade(state: Path) -> Upgrade:
     """Verify the stored upgrade against the fleet's root key, without writing anything."""
     fleet, root = device.read_anchor(state)
-    ledger, store = Ledger(fleet=fleet, anchor=root), StateStore(state)
+    ledger = Ledger(fleet=fleet, anchor=root)
+    store = StateStore(state)
     for data in (*store.envelopes("trust"), *store.envelopes("upgrade")):
         if isinstance(verdict := judge(data, ledger, None), Accepted):
             ledger.record(verdict)

@@ -20,7 +20,9 @@ from edge.upgrades import releases
 from node.upgrade import self_test
 from node.upgrade.installer import Installed
 
-PROGRAM, DAEMON_UNIT, GUARD_UNIT = "edge-node", "edge-node.service", "edge-guard.service"
+PROGRAM = "edge-node"
+DAEMON_UNIT = "edge-node.service"
+GUARD_UNIT = "edge-guard.service"
 PACKAGE_VENV = "/usr/lib/tutti-node"
 RELEASE_FILE = "release.json"
 ARCHITECTURES = {"x86_64-linux-gnu": "amd64", "aarch64-linux-gnu": "arm64"}
@@ -90,7 +92,8 @@ class PackageInstaller(Struct, frozen=True, kw_only=True):
 
         The guard comes last: only while the daemon is healthy can no lease expire unnoticed.
         """
-        new, old = self.store.folder / "staged", self.store.folder / "current"
+        new = self.store.folder / "staged"
+        old = self.store.folder / "current"
         self_test.run_check(system.find_python(str(new.resolve())), self.run_command)
         if self._read_guard_files(new) != self._read_guard_files(old):
             self.run_command("systemctl", "restart", GUARD_UNIT)

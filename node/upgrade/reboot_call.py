@@ -39,7 +39,8 @@ async def serve(
     prober: Prober,
 ) -> None:
     """Send a line of progress every few seconds, until the device goes down or has recovered."""
-    request, exchange = call.decode_body(RebootRequest), upgrades.context.exchange
+    request = call.decode_body(RebootRequest)
+    exchange = upgrades.context.exchange
     coordinator = Coordinator(
         failover=failover,
         prober=prober,
@@ -91,7 +92,8 @@ class Reboot(Struct):
             record = self.exchange.read_record()
             if record and record.phase in {"trial", "control"}:
                 raise ConfigError("cannot reboot during an upgrade; see edgectl upgrade status")
-            blocker, delay = await self.coordinator.find_blocker(reboots=True), POLL_INTERVAL
+            blocker = await self.coordinator.find_blocker(reboots=True)
+            delay = POLL_INTERVAL
             if self.is_updater_busy():
                 blocker = UPDATER_BUSY
             if not blocker:

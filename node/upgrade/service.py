@@ -23,7 +23,8 @@ from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
 from node.upgrade.messages import Health, Record, Request
 
-POLL_INTERVAL, WAITING_POLL_INTERVAL = 2.0, 5.0
+POLL_INTERVAL = 2.0
+WAITING_POLL_INTERVAL = 5.0
 RETRY_MIN, RETRY_MAX = 10.0, 600.0
 """Seconds before a failed step is tried again; the delay doubles."""
 UPDATER_START_TIMEOUT, UPDATER_TIMEOUT = 60.0, 1800.0
@@ -39,15 +40,21 @@ class UpgradeService:
     def __init__(self, context: UpgradeContext, record: Record, started_at: float) -> None:
         """Apply the limits of a trial that is under way, before the daemon does anything else."""
         self.wakeup = asyncio.Event()
-        self._context, self._record, self._started_at = context, record, started_at
+        self._context = context
+        self._record = record
+        self._started_at = started_at
         self._task: asyncio.Task[None] | None = None
         self._goal: tuple[int, bool] | None = None
         """The target and direction of the task, and of the last error."""
         self._cleaned_for: object = None
         self._emitted_for: Record | None = None
-        self._blocker, self._error = "", ""
-        self._retry_at, self._retry_delay = 0.0, RETRY_MIN
-        self._is_switching, self._is_asking, self._can_download = False, False, False
+        self._blocker = ""
+        self._error = ""
+        self._retry_at = 0.0
+        self._retry_delay = RETRY_MIN
+        self._is_switching = False
+        self._is_asking = False
+        self._can_download = False
         self._failed_tests: dict[str, str] | None = None
         """The result of the system tests; None before they have run."""
         self._logged_faults = capabilities.logged_faults_before_trial(
@@ -84,7 +91,8 @@ class UpgradeService:
         """Take the next step, and return the seconds until the next check, if one is needed."""
         context = self._context
         self._record = context.exchange.read_record() or self._record
-        is_new, self._emitted_for = self._record != self._emitted_for, self._record
+        is_new = self._record != self._emitted_for
+        self._emitted_for = self._record
         if is_new and events.emit_result(context.agent, context.exchange, self._record):
             self._is_down = True  # also if the last process began the downtime
             context.on_status_change()
@@ -118,9 +126,13 @@ class UpgradeService:
         if self._task and not (is_wanted and goal == self._goal):
             self._task.cancel()
             await asyncio.wait([self._task])
-            self._task, self._is_switching = None, False
+            self._task = None
+            self._is_switching = False
         if goal != self._goal:
-            self._goal, self._error, self._retry_at, self._retry_delay = goal, "", 0.0, RETRY_MIN
+            self._goal = goal
+            self._error = ""
+            self._retry_at = 0.0
+            self._retry_delay = RETRY_MIN
         if self._task is None and self._cleaned_for != (inputs.upgrade, self._record.phase):
             self._cleaned_for = (inputs.upgrade, self._record.phase)
             with suppress(EdgeError, OSError):
@@ -155,7 +167,8 @@ class UpgradeService:
             self._retry_at = self._context.clock() + self._retry_delay
             self._retry_delay = min(2 * self._retry_delay, RETRY_MAX)
         else:
-            self._error, self._retry_delay = "", RETRY_MIN
+            self._error = ""
+            self._retry_delay = RETRY_MIN
         finally:
             self._is_switching = False
             self.wakeup.set()
@@ -171,7 +184,8 @@ class UpgradeService:
         context = self._context
         await self._check_download()  # or the trial would be bound to fail
         self._failed_tests = await context.test_system(None)
-        baseline, self._is_down = self._health(), True
+        baseline = self._health()
+        self._is_down = True
         seconds = deadlines.max_downtime(upgrade.rollout.progress_deadline, reboots=self._reboots)
         self._blocker = await context.downtime().begin(reboots=self._reboots, seconds=seconds)
         if self._blocker:
@@ -186,10 +200,13 @@ class UpgradeService:
         self, action: Literal["stage", "activate"], upgrade: Upgrade, step: Step, baseline: Health
     ) -> None:
         """Leave a request and wait for its result. If cancelled, withdraw the request."""
-        exchange, clock, name = self._context.exchange, self._context.clock, os.urandom(8).hex()
+        exchange = self._context.exchange
+        clock = self._context.clock
+        name = os.urandom(8).hex()
         request = partial(Request, id=name, target=upgrade.target, is_revert=step.is_revert)
         exchange.write_request(request(action=action, baseline=baseline))
-        began_at, self._is_asking = clock(), True
+        began_at = clock()
+        self._is_asking = True
         try:
             while self._record.request != name:
                 is_staging = action == "stage" and not exchange.request_file.exists()
@@ -206,7 +223,8 @@ class UpgradeService:
 
     def _follow_trial(self) -> None:
         """Keep the downtime and the schema limit until the commit, or the end of the rollback."""
-        context, record = self._context, self._record
+        context = self._context
+        record = self._record
         if record.phase == "trial":
             context.agent.intake.schema_limit = record.schema
             if not self._is_down:
@@ -214,7 +232,8 @@ class UpgradeService:
                 seconds = deadlines.max_downtime(record.deadline, reboots=self._reboots)
                 context.downtime().resume(seconds)
         elif self._is_down and not (self._is_switching or decisions.is_rolling_back(record)):
-            self._is_down, context.agent.intake.schema_limit = False, 0
+            self._is_down = False
+            context.agent.intake.schema_limit = 0
             context.downtime().end()
         is_checked = record.phase in {"trial", "control"}
         context.hub.prefers_direct = is_checked and record.baseline.hub == "direct"
@@ -247,7 +266,8 @@ class UpgradeService:
 
     def _lost_capabilities(self) -> dict[str, str]:
         """Return the faults that the release on trial has, and its predecessor did not have."""
-        record, faults = self._record, self._faults()
+        record = self._record
+        faults = self._faults()
         if record.phase != "trial" and not (record.candidate and decisions.is_rolling_back(record)):
             return {}
         if record.baseline.faults is None:
@@ -255,13 +275,15 @@ class UpgradeService:
         return {k: v for k, v in faults.items() if k not in record.baseline.faults}
 
     async def _check_download(self) -> None:
-        upgrade, record = self._context.agent.ledger.upgrade, self._record
+        upgrade = self._context.agent.ledger.upgrade
+        record = self._record
         release = upgrade and releases.find_release(upgrade, record.system, record.architecture)
         await self._context.downloader().check(release or record.running)
         self._can_download = True
 
     def _health(self) -> Health:
-        context, agent = self._context, self._context.agent
+        context = self._context
+        agent = self._context.agent
         route: Literal["proxy", "direct"] = "proxy" if context.hub.proxy_url else "direct"
         healthy = {(each.slot, each.version) for each in context.statuses() if each.healthy}
         services = (e for e in agent.replicas() if e.workload.run is None and not e.workload.hours)
@@ -286,7 +308,8 @@ class UpgradeService:
 
     def _inputs(self) -> UpgradeInput:
         agent = self._context.agent
-        upgrade, assignment = agent.ledger.upgrade, agent.ledger.assignment
+        upgrade = agent.ledger.upgrade
+        assignment = agent.ledger.assignment
         window = upgrade.rollout.window if upgrade else None
         return UpgradeInput(
             node=agent.device.name,

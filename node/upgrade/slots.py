@@ -48,7 +48,8 @@ class SlotInstaller:
     reboots = True
 
     def __init__(self, root: Path = Path("/"), loader: BootLoader | None = None) -> None:
-        self._root, self._esp = root, root / "efi"
+        self._root = root
+        self._esp = root / "efi"
         self._cmdline = (root / "proc/cmdline").read_text()
         self._running = running_slot(self._cmdline)
         self._other = "b" if self._running == "a" else "a"

@@ -66,7 +66,8 @@ class Updater(Struct, kw_only=True):
             if self.record.phase == "trial":
                 self._try_to_save_journal(self.record.error or INTERRUPTED)
             self.installer.roll_back()
-        installed, record = self.installer.inspect(), self.record
+        installed = self.installer.inspect()
+        record = self.record
         is_candidate = _id_of(installed.running) == record.candidate
         if installed.is_on_trial and is_candidate and record.phase in {"control", "failed"}:
             self._roll_back()
@@ -101,7 +102,8 @@ class Updater(Struct, kw_only=True):
             self._activate(request, upgrade)
 
     def _stage(self, request: Request, upgrade: Upgrade) -> None:
-        record, key = self.record, (request.target, request.is_revert)
+        record = self.record
+        key = (request.target, request.is_revert)
         is_same = (record.target, record.is_revert) == key
         has_committed = (record.target, record.phase) == (request.target, "committed")
         if is_same and record.phase in {"committed", "failed"}:
@@ -128,7 +130,8 @@ class Updater(Struct, kw_only=True):
         return release
 
     def _activate(self, request: Request, upgrade: Upgrade) -> None:
-        record, rollout = self.record, upgrade.rollout
+        record = self.record
+        rollout = upgrade.rollout
         key = (request.target, request.is_revert, "staged")
         if (record.target, record.is_revert, record.phase) != key:
             raise ConfigError(f"upgrade {request.target} is not staged")
@@ -166,11 +169,13 @@ class Updater(Struct, kw_only=True):
 
     def _await_health(self) -> Regression | None:
         """Return None once the daemon has been healthy for long enough, else the last problem."""
-        record, timer = self.record, BakeTimer()
+        record = self.record
+        timer = BakeTimer()
         ends_at = record.deadline + (0.0 if self.installer.reboots else self.clock())
         problem = Regression(f"edge-node did not stay up for {record.healthy_for:g} s")
         while True:
-            health, now = self._read_trial_health(), self.clock()
+            health = self._read_trial_health()
+            now = self.clock()
             regression = health_gate.find_regression(record.baseline, health, now)
             is_old = health is not None and health.pid == record.baseline.pid
             is_new = self.installer.reboots or not is_old
@@ -196,7 +201,8 @@ class Updater(Struct, kw_only=True):
         """Check whether the old release has the problem for which the new one was rolled back."""
         if self.record.phase != "control" or self.is_rebooting:
             return
-        began_at, is_healthy = self.clock(), False
+        began_at = self.clock()
+        is_healthy = False
         while not is_healthy and self.clock() < began_at + CONTROL_TIMEOUT:
             self._poll()
             health = self.exchange.read_health()

@@ -170,7 +170,8 @@ def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
 
     The join token may have expired; the old certificate proves that we joined in time.
     """
-    store, streams = device.store, (f"voucher/{member.voucher}", member.stream)
+    store = device.store
+    streams = (f"voucher/{member.voucher}", member.stream)
     documents = [data for stream in streams for data in store.envelopes(stream)]
     pem = files.read(device.certificate, at_most=tls.CERTIFICATE_MAX)
     proof = sealing.to_text(tls.der(pem)) if pem else ""

@@ -186,10 +186,12 @@ class HubConnection(Struct, kw_only=True):
 
     def settings(self) -> connection.MqttSettings:
         """Return the MQTT settings, from the fleet's newest signed hub list and our certificate."""
-        device, trust = self.agent.device, self.agent.ledger.trust
+        device = self.agent.device
+        trust = self.agent.ledger.trust
         if trust is None or not trust.hubs:
             raise ConfigError("cannot connect: the fleet's root key has not authorised a hub yet")
-        self._trust, self._hubs = trust.version, (trust.hubs, trust.ca)
+        self._trust = trust.version
+        self._hubs = (trust.hubs, trust.ca)
         parts = urlsplit(trust.hubs[0].broker)
         certificate = device.certificate.read_bytes()
         return connection.MqttSettings(
@@ -261,7 +263,8 @@ class HubConnection(Struct, kw_only=True):
         """
         report = fit_report(replace(report, passed_on=self._proxy is not None))
         compatible = schemas.downgrade_report(report, self._reads)
-        content, now = replace(compatible, seq=1), asyncio.get_running_loop().time()
+        content = replace(compatible, seq=1)
+        now = asyncio.get_running_loop().time()
         last, sent_at = self._last_report or (None, 0.0)
         if content == last and now < sent_at + DUPLICATE_REPORT_WINDOW:
             return True
@@ -309,8 +312,10 @@ class HubConnection(Struct, kw_only=True):
 
     async def send_requested_documents(self) -> None:
         """Resend the signed documents that the hub lost; it asks again if they do not arrive."""
-        streams, self._asked = self._asked, ()
-        store, heads = self.agent.device.store, self.agent.ledger.heads
+        streams = self._asked
+        self._asked = ()
+        store = self.agent.device.store
+        heads = self.agent.ledger.heads
         topic = topics.documents(self._fleet, self._name)
         for bundle in recovery.pack_document_batches(streams, heads, store.envelopes):
             if not await self._publish(topic, bundle, retain=False):
@@ -360,7 +365,8 @@ class HubConnection(Struct, kw_only=True):
                 self._on_message(event)
 
     def _on_message(self, message: MqttMessage) -> None:
-        fleet, name = self._fleet, self._name
+        fleet = self._fleet
+        name = self._name
         if "/mesh/" in message.topic:
             self.on_mesh(message.payload)
         elif message.topic == topics.call(fleet, name):
@@ -392,7 +398,8 @@ class HubConnection(Struct, kw_only=True):
                 self.clock_offset = beacon.at - self.agent.device.clock()
 
     def _take_notice(self, payload: bytes) -> None:
-        before, self._reads = self._reads, schemas.decode_schema_announcement(payload)
+        before = self._reads
+        self._reads = schemas.decode_schema_announcement(payload)
         if before != self._reads:
             self.report_due.set()  # the last report used the wrong schema
         self._settle_events(reads_parts=self._reads.hub > schemas.FIRST_SCHEMA)
@@ -410,7 +417,8 @@ class HubConnection(Struct, kw_only=True):
             self._notice_due.cancel()
         if self._reads_parts is None and self.agent.journal.unsent_events():
             self.report_due.set()
-        self._reads_parts, self._notice_due = reads_parts, None
+        self._reads_parts = reads_parts
+        self._notice_due = None
 
     def receive_documents(self, bundle: bytes) -> None:
         """Pass a batch of signed documents, from any source, on for verification and storage."""

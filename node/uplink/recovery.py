@@ -56,7 +56,8 @@ def pack_document_batches(
         is_full = len(packed) >= MAX_DOCUMENTS_PER_MESSAGE
         if packed and (is_full or size + len(document) > MAX_MESSAGE_BYTES):
             yield envelope.bundle(packed)
-            packed, size = [], 0
+            packed = []
+            size = 0
         packed.append(document)
         size += len(document) + DOCUMENT_SEPARATOR_BYTES
     if packed:

@@ -156,7 +156,8 @@ def _request(
 def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
     """Return deletion records for this folder's deployments whose manifests were removed."""
     in_folder = {each.name for each in folder.manifests}
-    known, set_name = opened.ledger.deployments, folder.fleet.set
+    known = opened.ledger.deployments
+    set_name = folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
     if signed and signed.isdisjoint(in_folder):
         problem = (
@@ -185,7 +186,8 @@ def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
     """Return the changes caused by ``fleet.toml`` as (object, setting, value) rows."""
     rows = [(f"node/{e.name}", "label", tables.format_labels(e.labels)) for e in change.nodes]
     for voter_change in change.voter_changes:
-        before, after = ", ".join(voter_change.before) or "none", ", ".join(voter_change.after)
+        before = ", ".join(voter_change.before) or "none"
+        after = ", ".join(voter_change.after)
         rows.append((f"site/{voter_change.site}", "voters", f"{before} → {after}"))
     return rows
 

@@ -40,7 +40,8 @@ class ExportedManifest(Struct, frozen=True, kw_only=True):
 
 def export_manifest(deployment: Deployment) -> ExportedManifest:
     """Return a manifest that would produce this deployment."""
-    lines, files = [f"name = {toml.format_value(deployment.name)}"], dict[str, str]()
+    lines = [f"name = {toml.format_value(deployment.name)}"]
+    files = dict[str, str]()
     if deployment.together:
         lines.append("together = true")
     seeds = volumes.seeds_by_volume(deployment.workloads)

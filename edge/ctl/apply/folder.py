@@ -65,7 +65,8 @@ def read_manifest_folder(
     ``images.lock``. Builds are pinned in any folder, unless the options ask for a new build.
     """
     folder = read_unpinned_folder(path, options)
-    pinned, is_promoted = folder.manifests, bool(folder.fleet.images_from)
+    pinned = folder.manifests
+    is_promoted = bool(folder.fleet.images_from)
     if not (is_promoted or _has_builds(folder)):
         return folder
     for parsed in pinned if is_promoted else ():
@@ -194,7 +195,8 @@ def read_unpinned_folder(
     errors += _duplicate_names(parsed)
     if errors:
         raise combined_error(errors)
-    fleet, names = _fleet(path), tuple(file.name for file in others)
+    fleet = _fleet(path)
+    names = tuple(file.name for file in others)
     unread = (e for e in entries if e.suffix not in MANIFEST_SUFFIXES and e not in mounted)
     return ManifestFolder(
         manifests=tuple(parsed),

@@ -49,7 +49,8 @@ def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deploy
 
 def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
-    hub, name = opened.hub, deployment.name
+    hub = opened.hub
+    name = deployment.name
     now, _ = watch.all_at_once_rollout_poller(hub, name, deployment.workloads)("", 0.0)
     waves = hub.get_rollout_status(name)[0] if watch.has_staged_rollout(deployment) else now
     if now is None or waves is None:

@@ -67,7 +67,8 @@ def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
 
     Only then is it safe to sign the next change to that list.
     """
-    deadline, last_reason = time.monotonic() + timeout, ""
+    deadline = time.monotonic() + timeout
+    last_reason = ""
     while why := voter_status.voter_change_wait_reason(
         voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
     ):

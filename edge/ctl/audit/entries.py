@@ -71,10 +71,12 @@ class AuditVerifier(Struct, kw_only=True):
         is_release = False
         if payload_type == audit.RECORD_TYPE:
             record = audit.parse_record(payload_type, body)
-            fleet, entry = record.fleet, _record_entry(record)
+            fleet = record.fleet
+            entry = _record_entry(record)
         else:
             document = documents.parse(payload_type, body)
-            fleet, entry = document.fleet, _document_entry(document, self.chain)
+            fleet = document.fleet
+            entry = _document_entry(document, self.chain)
             is_release = grants.is_release(document)
         if not is_release and all(each.role == "deploy" for each in owners):
             raise WireError("signed by a deploy key, but not a release")

@@ -70,11 +70,14 @@ def _find_gaps(
     subject: str, times: Mapping[int, float], wanted: AuditFilter
 ) -> Iterator[RevisionGap]:
     """Yield the gaps between revisions, given the time at which each was signed."""
-    previous, previous_at, deployment = 0, -math.inf, audit.stream_deployment(subject)
+    previous = 0
+    previous_at = -math.inf
+    deployment = audit.stream_deployment(subject)
     for revision, at in sorted(times.items()):
         start, end = sorted((previous_at, at))
         if revision > previous + 1 and wanted.since <= end and start < wanted.until:
             yield RevisionGap(
                 subject=subject, deployment=deployment, first=previous + 1, last=revision - 1
             )
-        previous, previous_at = revision, at
+        previous = revision
+        previous_at = at

@@ -37,7 +37,8 @@ def watch(
     if not file.is_file():
         raise ConfigError(f"cannot watch {file}: it is not a file; name a manifest or Compose file")
     with open_fleet(context) as fleet:
-        name, key = fleet.name, fleet.operator_key
+        name = fleet.name
+        key = fleet.operator_key
     for module in PRELOADED_MODULES:
         with suppress(ImportError):  # a deploy that needs it reports that
             importlib.import_module(module)
@@ -57,7 +58,8 @@ class WatchSession:
         self._deploy: Worker | None = None
         self._logs: Worker | None = None
         self._due_at: float | None = 0.0
-        self._began_at_ns, self._scan_seconds = 0, 0.0
+        self._began_at_ns = 0
+        self._scan_seconds = 0.0
         self._name = self._problem = ""
         self._logs_since = time.monotonic()
 
@@ -83,7 +85,8 @@ class WatchSession:
     def _check_sources(self) -> bool:
         """Return whether a file changed. The deploy starts after a poll without changes."""
         began = time.monotonic()
-        old, self._snapshot = self._snapshot, sources.take_snapshot(self._sources)
+        old = self._snapshot
+        self._snapshot = sources.take_snapshot(self._sources)
         self._scan_seconds = time.monotonic() - began  # not the wait for a cancelled build
         changed = sources.changed_paths(old, self._snapshot)
         if changed:
@@ -129,7 +132,8 @@ class WatchSession:
                 case Accepted():
                     if self._logs is not None and message.name != self._name:
                         self._logs.stop()
-                    self._name, self._problem = message.name, ""
+                    self._name = message.name
+                    self._problem = ""
                     if any(each.ignore_files for each in self._sources):
                         with suppress(ConfigError):  # later children inherit the cached result
                             engine.find_engine(os.environ)
@@ -158,7 +162,8 @@ class WatchSession:
         if self._logs is not None:
             self._logs.poll()
             if self._logs.exit_code is not None:
-                self._logs, self._logs_since = None, time.monotonic()
+                self._logs = None
+                self._logs_since = time.monotonic()
         elif self._name and time.monotonic() > self._logs_since + steps.LOG_RETRY_DELAY:
             follow = partial(steps.follow_logs, self._options, self._name, self._logs_since)
             self._logs = Worker(follow)

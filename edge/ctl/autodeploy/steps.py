@@ -144,7 +144,9 @@ def _fetch_reading(options: WatchOptions, name: str) -> str:
 def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:
     """Load what a plain deploy would load now, and report the files to watch."""
     read: set[Path] = set()
-    parsed, file, compose = None, options.file, options.compose
+    parsed = None
+    file = options.file
+    compose = options.compose
     try:
         if options.discovers_files:
             read.update(Path(each).absolute() for each in discovery.OVERRIDE_NAMES)

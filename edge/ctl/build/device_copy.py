@@ -23,7 +23,8 @@ IDLE_TIMEOUT = 120.0
 def restore_images(fleet: Fleet, node: str) -> list[ImageRow]:
     """Copy the missing images that a device has; raise if a current one is still missing."""
     call_client.verify_enrolment(fleet, node)
-    restored, lost = [], []
+    restored = []
+    lost = []
     with closing(fleet.hub.new_blob_client()) as hub:
         for row in fleet.hub.get_image_store().images:
             if any(each.deployment in RELEASE_USERS for each in row.used_by):

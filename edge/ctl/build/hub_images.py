@@ -147,7 +147,8 @@ def undeliverable_workloads(
     ``placements`` has the workload and the device of each replica.
     """
     unable = {each.name for each in nodes if each.facts and lacks_packs(each)}
-    known, devices = stored_platforms(deployed).keys(), dict[str, set[str]]()
+    known = stored_platforms(deployed).keys()
+    devices = dict[str, set[str]]()
     for name, node in placements:
         devices.setdefault(name, set()).add(node)
     reasons = {}

@@ -41,7 +41,8 @@ class IgnoreRules:
     def may_include_below(self, folder: str) -> bool:
         """Return whether an exception may match something in an ignored folder."""
         for rule in (each for each in self._rules if each.is_exception):
-            start, inside = rule.literal_start, f"{folder}/"
+            start = rule.literal_start
+            inside = f"{folder}/"
             if start.startswith(inside) or inside.startswith(start):
                 return True
         return False

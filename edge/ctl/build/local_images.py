@@ -20,7 +20,8 @@ from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import ReadRange, zstd  # type: ignore[attr-defined]
 from edge.errors import ImageError, StoreError
 
-GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+GZIP_MAGIC = b"\x1f\x8b"
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 COPY_BYTES = 1 << 20
 IN_MEMORY_BYTES = 16 << 20
 """A layer up to this size is read only once. Making a delta takes several passes over it."""
@@ -63,13 +64,15 @@ class LocalImage:
     ) -> None:
         """``fallback`` returns the same image by a slower method, if a reader fails."""
         self.index = index
-        self._readers, self._fallback = readers, fallback
+        self._readers = readers
+        self._fallback = fallback
         self._sizes = {each.digest: each.size for each in index.layers}
 
     def open_layer(self, digest: str) -> BinaryIO:
         """Return a layer's tar as a seekable file, after checking it against its diff ID."""
         with suppress(StoreError, KeyError):
-            read, size = self._readers[digest], self._sizes[digest]
+            read = self._readers[digest]
+            size = self._sizes[digest]
             is_small = size <= IN_MEMORY_BYTES
             file = io.BytesIO(read(0, size)) if is_small else deltas.open_ranges(read, size)
             checksum = hashlib.sha256()
@@ -178,7 +181,8 @@ def from_memory(config: bytes, tar: bytes) -> LocalImage:
 
 def decompress_layer(blob: IO[bytes]) -> tuple[ReadRange, int]:
     """Copy a plain, gzip or zstd layer to a temporary tar; return its reader and size."""
-    magic, scratch = blob.read(len(ZSTD_MAGIC)), ScratchFile()
+    magic = blob.read(len(ZSTD_MAGIC))
+    scratch = ScratchFile()
     blob.seek(0)
     if magic.startswith(GZIP_MAGIC):
         blob = cast("IO[bytes]", gzip.GzipFile(fileobj=blob, mode="rb"))

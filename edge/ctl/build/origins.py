@@ -60,7 +60,8 @@ def describe_image(image: Image) -> str:
 
 def describe_new_images(revisions: Iterable[Deployment]) -> dict[int, str]:
     """Return, for each revision, the images that the one before it does not have."""
-    texts, before = {}, dict[str, Image]()
+    texts = {}
+    before = dict[str, Image]()
     for revision in sorted(revisions, key=lambda each: each.version):
         new = (each for each in revision.workloads if each.image != before.get(each.name))
         texts[revision.version] = join_truncated(f"{e.name} {describe_image(e.image)}" for e in new)

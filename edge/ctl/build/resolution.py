@@ -62,7 +62,8 @@ class ImageBuilder(LocalImages):
     ) -> None:
         super().__init__(opened)
         self._manifest = parsed
-        self._nodes, self._labels = nodes, labels
+        self._nodes = nodes
+        self._labels = labels
         self._built: dict[tuple[Build, str], LocalImage] = {}
 
     def resolve(self, name: str) -> Image:
@@ -138,7 +139,8 @@ class ImageBuilder(LocalImages):
         return []
 
     def _build(self, draft: Draft, build: Build, architecture: str) -> PlatformImage:
-        folder, builder = Path(self._manifest.file).parent, self.engine
+        folder = Path(self._manifest.file).parent
+        builder = self.engine
         problem = f"cannot build {draft.name} for {architecture}"
         if (build, architecture) not in self._built:
             context = os.path.normpath(folder / build.context)

@@ -31,15 +31,18 @@ class ImageUploader:
     def __init__(
         self, opened: Fleet, builder: LocalImages, resolver: ImageResolver, logins: Logins
     ) -> None:
-        self._opened, self._builder = opened, builder
-        self._resolver, self._logins = resolver, logins
+        self._opened = opened
+        self._builder = builder
+        self._resolver = resolver
+        self._logins = logins
         self._folder_cache = resolver.cache.folder.with_name("folders")
         self.local_images = builder.local_images
         """The images that were built or found on this machine, by image ID."""
 
     def cache_configs(self, workloads: Sequence[Workload], deployed: Sequence[Workload]) -> None:
         """Cache the configurations of images without a registry, for their ports and volumes."""
-        cache, needed = self._resolver.cache, hub_images.stored_platforms(workloads)
+        cache = self._resolver.cache
+        needed = hub_images.stored_platforms(workloads)
         with closing(self._opened.hub.new_blob_client()) as hub:
             for image_id, (image, _) in (hub_images.stored_platforms(deployed) | needed).items():
                 is_program = not image.reference.startswith(ARCHIVE_PREFIX)
@@ -89,13 +92,16 @@ class ImageUploader:
 
         Return the names of those that its current revision, ``deployed``, still lacks.
         """
-        current, restored, lost = hub_images.stored_platforms(deployed), [], []
+        current = hub_images.stored_platforms(deployed)
+        restored = []
+        lost = []
         with closing(self._opened.hub.new_blob_client()) as hub:
             hub.query(images=current.keys() - self.local_images.keys(), verify=True)
             for row in self._opened.hub.get_image_store().images:
                 if row.stored or all(each.deployment != name for each in row.used_by):
                     continue
-                pair, local = current.get(row.image_id), None
+                pair = current.get(row.image_id)
+                local = None
                 if pair:
                     with suppress(ImageError):
                         local = self._load(*pair, hub)
@@ -132,8 +138,11 @@ class ImageUploader:
         sizes = {each.digest: each.size for each in image.index.layers}
         stored = hub.query(blobs=sizes).pack_sizes
         missing = {digest: size for digest, size in sizes.items() if digest not in stored}
-        total, done, sent = sum(missing.values()), 0, 0
-        bases, is_folder = {}, name.startswith(ARCHIVE_PREFIX)
+        total = sum(missing.values())
+        done = 0
+        sent = 0
+        bases = {}
+        is_folder = name.startswith(ARCHIVE_PREFIX)
         if is_folder:
             tars = folder_cache.open_tars(self._folder_cache, previous)
             bases = {key: tars[key] for key in hub.query(blobs=tars).pack_sizes}
@@ -172,7 +181,8 @@ class ImageUploader:
 
 def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
     """Wait until a follower hub has the images, or warn that only the leader has them."""
-    result, started = hub.query(images=images), time.monotonic()
+    result = hub.query(images=images)
+    started = time.monotonic()
     with progress_bar.show_progress("images") as report:
         while result.single_copy and result.replicating:
             if (waited := time.monotonic() - started) > SECOND_COPY_TIMEOUT:

@@ -27,7 +27,8 @@ class ImageCopier:
     """Adds images to a bundle; a layer that several images share is added once."""
 
     def __init__(self, opened: Fleet, bundle: BundleWriter) -> None:
-        self._opened, self._bundle = opened, bundle
+        self._opened = opened
+        self._bundle = bundle
         self._hub = opened.hub.new_blob_client()
 
     def close(self) -> None:
@@ -39,7 +40,8 @@ class ImageCopier:
 
         With ``repository``, the image must be complete there, even if the bundle has its layers.
         """
-        catalog, key = self._bundle.catalog, image_keys.make_key(repository, platform.image_id)
+        catalog = self._bundle.catalog
+        key = image_keys.make_key(repository, platform.image_id)
         if key in catalog.images or key in catalog.origins:
             return
         name = f"{image.reference} for {platform.architecture}"
@@ -73,7 +75,8 @@ class ImageCopier:
     def _copy(self, name: str, index: ImageIndex, read_pieces: ReadPieces) -> None:
         known = self._bundle.catalog.layers
         layers = {each.digest: each for each in index.layers if each.digest not in known}
-        total, done = sum(packs.piece_count(each.size) for each in layers.values()), 0
+        total = sum(packs.piece_count(each.size) for each in layers.values())
+        done = 0
         with progress_bar.show_progress(name) as report:
 
             def count(piece: bytes) -> bytes:

@@ -85,7 +85,8 @@ def _create_verifier(fleet: Fleet) -> AuditVerifier:
 
 
 def _print_log(opts: GlobalOptions, lines: Iterable[AuditEntry | RevisionGap]) -> None:
-    rows, invalid = [], 0
+    rows = []
+    invalid = 0
     for line in lines:
         invalid += isinstance(line, AuditEntry) and line.type == "invalid"
         if opts.is_json:
@@ -102,13 +103,15 @@ def _print_log(opts: GlobalOptions, lines: Iterable[AuditEntry | RevisionGap]) -
 
 
 def _format_entry(entry: AuditEntry) -> tuple[str, ...]:
-    signer, notes = _format_signers(entry.signers), [entry.detail]
+    signer = _format_signers(entry.signers)
+    notes = [entry.detail]
     if entry.type != "verified":
         signer = entry.type.upper()
         notes.append(f"the hub names {_format_signers(entry.reported_signers) or 'no operator'}")
     if abs(entry.time - entry.received_at) > CLOCK_DIFFERENCE_MAX:
         notes.append(f"received {tables.format_time(entry.received_at)}")
-    at, detail = tables.format_time(entry.time), "; ".join(filter(None, notes))
+    at = tables.format_time(entry.time)
+    detail = "; ".join(filter(None, notes))
     return at, signer, entry.action, entry.subject, str(entry.revision or ""), entry.node, detail
 
 

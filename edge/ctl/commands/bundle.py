@@ -157,7 +157,8 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         fleet.fetch("deployment/")
         return fleet.ledger.deployments
 
-    hub, reports = fleet.hub, partial(fanout.fetch_device_status_reports, fleet, nodes)
+    hub = fleet.hub
+    reports = partial(fanout.fetch_device_status_reports, fleet, nodes)
     for name, description, collect in (
         ("hub.json", "the hub's identity and version", hub_info),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
@@ -226,6 +227,8 @@ def _pack(folder: str, contents: dict[str, str], now: int) -> bytes:
         for name, text in contents.items():
             content = text.encode()
             entry = tarfile.TarInfo(f"{folder}/{name}")
-            entry.size, entry.mtime, entry.mode = len(content), now, files.PRIVATE_MODE
+            entry.size = len(content)
+            entry.mtime = now
+            entry.mode = files.PRIVATE_MODE
             archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()

@@ -66,7 +66,8 @@ def cp(  # noqa: PLR0913 - one for each option
     A plain copy does not keep owners. To keep them, use --archive. To back up a volume that is in
     use, run `edgectl volumes backup`.
     """
-    start, end = _parse_remote(source), _parse_remote(target)
+    start = _parse_remote(source)
+    end = _parse_remote(target)
     if (start is None) == (end is None):
         raise CommandExit(ExitCode.USAGE, "cannot copy: exactly one path must be WORKLOAD:/PATH")
     if merge and not (is_archive and end):

@@ -151,7 +151,8 @@ def list_keys(opts: GlobalOptions) -> None:
     with open_fleet(opts.context) as fleet:
         keys = restricted_keys.fetch_keys(fleet, "deploy")
         fleet.refresh_keys_and_documents("deployment/")
-    data, rows = [], []
+    data = []
+    rows = []
     for key in keys.values():
         workloads = sorted(
             f"{deployment.name}/{each.name}"
@@ -175,7 +176,8 @@ def _require_key(fleet: Fleet, name: str) -> RestrictedKey:
 
 
 def _print_expiry(key: RestrictedKey) -> None:
-    until, quota = tables.format_time(key.expires_at), format_size(key.quota)
+    until = tables.format_time(key.expires_at)
+    quota = format_size(key.quota)
     terminal.print_message(f"{key.name} may release until {until}, with an upload quota of {quota}")
 
 

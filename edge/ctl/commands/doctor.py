@@ -90,7 +90,8 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     distribution.fetch_devices_and_secrets(fleet)
     fleet.fetch("deployment/", "voters/", "maintenance/", "site/")
     hub = fleet.hub
-    info, status = hub.info(), hub.get_hub_status()
+    info = hub.info()
+    status = hub.get_hub_status()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)

@@ -68,7 +68,8 @@ def _batches(
                 raise
             if str(error) != last_error:
                 terminal.print_message(f"  {error}; retrying")
-            batch, last_error = (), str(error)
+            batch = ()
+            last_error = str(error)
         else:
             last_error = ""
         after = str(batch[-1].id) if batch else after

@@ -40,7 +40,9 @@ def execute(
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         if not argv:
             _check_console(fleet, row)
-            argv, stdin, tty = (CONSOLE_PROGRAM,), True, sys.stdin.isatty()
+            argv = (CONSOLE_PROGRAM,)
+            stdin = True
+            tty = sys.stdin.isatty()
         body = ExecRequest(
             slot=row.slot,
             command=argv,

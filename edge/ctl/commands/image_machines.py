@@ -24,7 +24,9 @@ from edge.registry.client import RegistryClient
 
 ARCHITECTURES = click.Choice(sorted(qemu_image.QEMU_SPECS_BY_ARCHITECTURE))
 EXISTING_FILE_PARAM = click.Path(path_type=Path, exists=True, dir_okay=False)
-QCOW2_MAGIC, BOOT_SIGNATURE, SECTOR_BYTES = b"QFI\xfb", b"\x55\xaa", 512
+QCOW2_MAGIC = b"QFI\xfb"
+BOOT_SIGNATURE = b"\x55\xaa"
+SECTOR_BYTES = 512
 
 
 @click.command()

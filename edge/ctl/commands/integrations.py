@@ -20,7 +20,8 @@ from edge.documents import Integration
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 
 TOKEN_BYTES = 32
-PROMETHEUS, HOME_ASSISTANT = "prometheus", "home-assistant"
+PROMETHEUS = "prometheus"
+HOME_ASSISTANT = "home-assistant"
 ASSETS_FOLDER = Path(prometheus.__file__).parent
 """The folder with the Prometheus alert rules and the Grafana dashboard."""
 

@@ -276,9 +276,11 @@ def split_name_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str
     """
     name = None
     if arguments[0] == "--name" and len(arguments) > 1:
-        name, arguments = arguments[1], arguments[2:]
+        name = arguments[1]
+        arguments = arguments[2:]
     elif arguments[0].startswith("--name="):
-        name, arguments = arguments[0].partition("=")[2], arguments[1:]
+        name = arguments[0].partition("=")[2]
+        arguments = arguments[1:]
     if arguments[:1] == ("--",):
         arguments = arguments[1:]
     if not arguments:

@@ -62,7 +62,8 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         if target not in snapshot.nodes:
             raise not_found(f"cannot find node {target!r}; see `edgectl get nodes`")
         unit = _select_replicas(snapshot, matches, name)
-        source, subject = snapshot.current[unit[0]].node, join_truncated(unit)
+        source = snapshot.current[unit[0]].node
+        subject = join_truncated(unit)
         _warn_of_unreachable_copies(rows, unit, source)
         tracker = _running_move(rows, unit, target)
         if tracker is None and source == target:

@@ -67,7 +67,8 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
     with open_fleet(opts.context) as fleet:
         deployments = _fetch_deployments(fleet)
         ends = connectivity.resolve_client_and_service(deployments, caller, service)
-        replicas, nodes = fleet.hub.replicas(), fleet.hub.nodes()
+        replicas = fleet.hub.replicas()
+        nodes = fleet.hub.nodes()
         results = connectivity.check_connectivity(deployments, replicas, nodes, ends)
         callers = ping.pick_source_replicas(replicas, ends[0])
         if callers and not findings.count_problems(results) and fleet.is_key_unlocked:

@@ -155,7 +155,8 @@ def drain(
     with open_fleet(opts.context) as fleet:
         devices = _find(fleet, names)
         fleet.fetch("deployment/")
-        rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
+        rows = fleet.hub.replicas()
+        node_rows = fleet.hub.nodes()
         # A replica whose replacement is starting has two rows, of which the last counts.
         drained_last = sorted(rows, key=lambda row: row.node in names)
         snapshot = move_checks.take_snapshot(node_rows, drained_last, fleet.ledger)
@@ -167,7 +168,8 @@ def drain(
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}; {advice}")
         versions = _submit_drain(fleet, devices, node_rows, modes, leave_data=leave_data)
         _describe_drain(snapshot, rows, modes, plan)
-        staying, subject = plan.staying, ", ".join(modes)
+        staying = plan.staying
+        subject = ", ".join(modes)
         if wait:
             tracker = MoveTracker(
                 requests=versions,
@@ -313,7 +315,8 @@ def _submit_drain(
 
     A device retries a failed move only for a newer version, so it gets one even if it is drained.
     """
-    documents, versions = [], {}
+    documents = []
+    versions = {}
     for device in devices:
         mode = modes[device.name]
         document = approval.with_scheduling_state(

@@ -121,13 +121,15 @@ def add(  # noqa: PLR0913 - one parameter for each option
         if name in restricted_keys.fetch_keys(fleet, "read-only"):
             raise ConfigError(f"{name} is read-only; run `edgectl operator remove {name}` first")
         _publish_operator(fleet, entry, signer, now)
-    until, scope = tables.format_time(entry.expires_at), tables.format_permission_scope(limits)
+    until = tables.format_time(entry.expires_at)
+    scope = tables.format_permission_scope(limits)
     terminal.print_message(f"{name} may sign until {until} {scope}".rstrip())
 
 
 def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: float) -> None:
     """Trust an operator's key. If it replaces another, report what the old key signed."""
-    trust, version = fleet.trusted_keys, fleet.store.next_document_version("trust")
+    trust = fleet.trusted_keys
+    version = fleet.store.next_document_version("trust")
     document = trust_chain.with_trusted_operator(trust, entry, version, now)
     old_key = next((each.key for each in trust.operators if each.name == entry.name), entry.key)
     signed = _find_leftovers(fleet, old_key) if old_key != entry.key else None

@@ -87,7 +87,9 @@ def _push(
     from edge.ctl.build import resolution, upload  # they import zstd
 
     fleet.refresh_keys_and_documents("deployment/")
-    nodes, pushed, lost = fleet.hub.nodes(), list[Workload](), list[str]()
+    nodes = fleet.hub.nodes()
+    pushed = list[Workload]()
+    lost = list[str]()
     for each in parsed:
         lookup = images.ManifestImages(fleet, each)
         workloads = lookup.resolve_workloads(nodes, labels)

@@ -77,7 +77,8 @@ def release(  # noqa: PLR0913 - one parameter for each option
         lookup.check_volumes(current.effective, images)
         base = current.newest if fleet.restricted_key else current.effective
         lookup.check_image_defaults(base, images)
-        revision, replicas = current.newest, []
+        revision = current.newest
+        replicas = []
         if images and not check:
             revision = _submit(fleet, current, lookup, images, _one_line(note))
         if not check and (images or not current.is_rolled_back):
@@ -140,7 +141,8 @@ def _find_images(
         raise ConfigError(
             f"cannot upload one image for several repositories; name one of {choices}"
         )
-    running, images = {each.name: each.image for each in current.effective.workloads}, {}
+    running = {each.name: each.image for each in current.effective.workloads}
+    images = {}
     for workload in workloads:
         is_built = hub_images.has_no_registry(workload.image)
         wanted = running.get(workload.name, workload.image).tag if tag is None else tag
@@ -167,10 +169,13 @@ def _new_images(
     current: CurrentRevision, wanted: Mapping[str, Image], tag: str | None
 ) -> dict[str, Image]:
     """Print and return the images that need a new revision; raise if one cannot be released."""
-    newest, running = current.newest, {e.name: e.image for e in current.effective.workloads}
-    granted, images = grants.grant_of(newest).images, {}
+    newest = current.newest
+    running = {e.name: e.image for e in current.effective.workloads}
+    granted = grants.grant_of(newest).images
+    images = {}
     for workload in (each for each in newest.workloads if each.name in wanted):
-        old, new = running.get(workload.name, workload.image), wanted[workload.name]
+        old = running.get(workload.name, workload.image)
+        new = wanted[workload.name]
         if new == old and (tag is None or new == workload.image):
             continue
         subject = f"{newest.name}/{workload.name}"
@@ -187,7 +192,8 @@ def _new_images(
 def _check_not_rolled_back(fleet: Fleet, newest: Deployment, images: Mapping[str, Image]) -> None:
     """Raise if a scheduled release would repeat one that failed, or that an operator undid."""
     for workload in (each for each in newest.workloads if each.name in images):
-        subject, new = f"{newest.name}/{workload.name}", images[workload.name]
+        subject = f"{newest.name}/{workload.name}"
+        new = images[workload.name]
         history = _fetch_history(fleet, newest)
         if new == workload.image or origins.was_undone(history, workload.name, new):
             problem = f"{subject}: {origins.describe_image(new)} was rolled back before"

@@ -72,7 +72,8 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         ask: watch.PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
-        view, on_change = live.create_progress_view(), _change_printer(opts)
+        view = live.create_progress_view()
+        on_change = _change_printer(opts)
         began = time.monotonic()
         if secret_rotation.services_with_secrets(newest):
             rotation_watch.wait_until_rotated(fleet.hub, name, timeout)

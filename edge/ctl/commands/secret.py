@@ -200,7 +200,8 @@ def list_secrets(opts: GlobalOptions) -> None:
         rows = _rows(fleet)
     lines = []
     for row in rows:
-        version, is_used = str(row["version"] or "never set"), "yes" if row["used"] else "no"
+        version = str(row["version"] or "never set")
+        is_used = "yes" if row["used"] else "no"
         lines.append((row["name"], version, ", ".join(row["nodes"]), is_used))
     opts.print_table(rows, ("NAME", "VERSION", "NODES", "USED"), lines)
 

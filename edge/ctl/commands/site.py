@@ -109,7 +109,8 @@ def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:
     if len(given) > 1:
         raise click.UsageError("--set, --add and --remove are mutually exclusive")
     named = tuple(each for each in given.get("named", "").split(",") if each)
-    added, removed = given.get("add", ""), given.get("remove", "")
+    added = given.get("add", "")
+    removed = given.get("remove", "")
     if not (named or added or removed):
         raise click.UsageError("name at least one device as a voter; see `edgectl get nodes`")
     return VoterChangeRequest(named=named, added=added, removed=removed)

@@ -30,7 +30,8 @@ TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 DEFAULT_LIFETIME = DAY
 TOKEN_BACKDATE_SECONDS = 300.0
 """A join token is valid from this long before its creation, in case the hub's clock is slow."""
-CHECKSUMS_FILE, MAX_CHECKSUMS_BYTES = "SHA256SUMS", 64 * KIB
+CHECKSUMS_FILE = "SHA256SUMS"
+MAX_CHECKSUMS_BYTES = 64 * KIB
 INSTALLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
 """The folder where edgectl's Debian package installs the checksums of the edge-node packages."""
 

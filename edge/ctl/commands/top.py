@@ -56,7 +56,9 @@ def top(
 
             return fetch
 
-        hub, now, is_wide = fleet.hub, fleet.now, opts.is_wide
+        hub = fleet.hub
+        now = fleet.now
+        is_wide = opts.is_wide
         if name:
             workload_view = ListCommand(
                 fetch=poller(lambda: _workloads(fleet, name)),

@@ -270,7 +270,8 @@ def _watch(
 ) -> UpgradeProgress:
     """Return the final progress of a successful upgrade; with ``opts``, stream the changes."""
     poller = watch.LongPoller(fleet.hub.get_upgrade_progress, timeout)
-    view, subject = live.create_progress_view(), f"upgrade {signed.target}"
+    view = live.create_progress_view()
+    subject = f"upgrade {signed.target}"
     lines: list[str] = []
     try:
         while poller.seconds_left > 0:

@@ -197,7 +197,8 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         raise click.UsageError(f"name the device too: {wanted.reference}@NODE")
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
-        row, hub = volumes.find_volume(listing, wanted), fleet.hub
+        row = volumes.find_volume(listing, wanted)
+        hub = fleet.hub
         replicas = hub.replicas()
         effective, _ = current_revision.fetch_all_running(fleet, replicas)
         left = volumes.volumes_of_moved_replicas(

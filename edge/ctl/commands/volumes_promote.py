@@ -137,7 +137,8 @@ def confirm(notes: Sequence[str], action: str, *, is_yes: bool) -> None:
 
 def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
     """Promote the version, and wait until its replica is healthy on that data."""
-    node, slot = promotion.node, promotion.slot
+    node = promotion.node
+    slot = promotion.slot
     if promotion.tracker is not None:
         promotion.tracker.ignore_reports(fleet.hub.replicas(promotion.request.deployment))
     if not promotion.is_reattach:

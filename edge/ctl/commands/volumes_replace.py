@@ -153,7 +153,8 @@ def _prepare(
     fleet: Fleet, request: PromoteVolumeRequest, unit: _Unit, problem: str
 ) -> PreparedPromotion:
     """Decide whether the data moves to the replica, or the replica to the data."""
-    node, current = unit.node.name, unit.current
+    node = unit.node.name
+    current = unit.current
     volumes.require_versions(unit.status.nodes, node, problem)
     data_follows = unit.is_replicated and current is not None and current.reporting
     if current and data_follows:

@@ -79,7 +79,8 @@ def _convert(
     stem = Path(file).name.partition(".")[0]
     name = link_name = stem
     if stem.startswith(GENERIC_FILE_STEMS):
-        name, link_name = Path(file).resolve().parent.name, _unresolved_folder(file).name
+        name = Path(file).resolve().parent.name
+        link_name = _unresolved_folder(file).name
     request = ConversionRequest(
         file=file, name=name, link_name=link_name, environment=dict(os.environ), options=options
     )
@@ -110,7 +111,8 @@ def _load(
 ) -> tuple[ConversionResult, Manifest]:
     """Return a conversion with the seeds that fit in the deployment, and its manifest."""
     bare = seeding.without_seeds(result)
-    parsed, folder = _to_manifest(bare, file, files), Path(file).parent
+    parsed = _to_manifest(bare, file, files)
+    folder = Path(file).parent
     if bare.content == result.content:
         return result, parsed
     room = seeding.signed_bytes_max(parsed)

@@ -53,7 +53,8 @@ class LoadedProject(msgspec.Struct, frozen=True, kw_only=True):
 
 def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> LoadedProject:
     """Load the project whose main Compose file contains ``text``."""
-    options, folder = request.options, posixpath.dirname(request.file)
+    options = request.options
+    folder = posixpath.dirname(request.file)
     reader = SourceFiles(files, options)
     environment = protected_variables.without_protected(request.environment)
     scope = reader.read_variables(Scope(environment), options.env_files, folder)

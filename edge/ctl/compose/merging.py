@@ -18,7 +18,8 @@ SERVICE = "services.*"
 """The rule for a whole service. A rule is a key path, with ``*`` in place of the service."""
 MAX_MERGE_COST = 2_000_000  # in copied entries; a fraction of a second and about 50 MB
 COLLECTION_COST = 20
-RESET_TAG, OVERRIDE_TAG = "!reset", "!override"
+RESET_TAG = "!reset"
+OVERRIDE_TAG = "!override"
 
 
 def _rules(*keys: str) -> frozenset[str]:
@@ -67,7 +68,8 @@ class Merger:
                 base = _normalise(base, rule, is_lenient=is_extends and not is_list)
                 override = _normalise(override, rule, is_lenient=False)
             if is_extends and rule in _NAME_VALUE_LISTS:
-                base, override = _lenient_if_list(key[0], base), _lenient_if_list(key[1], override)
+                base = _lenient_if_list(key[0], base)
+                override = _lenient_if_list(key[1], override)
             self._done[key] = self._merge_collections(base, override, rule, is_extends=is_extends)
         return self._done[key]
 

@@ -54,7 +54,8 @@ def _undeclared_volumes(service: YamlCursor, volumes: Collection[str]) -> Iterat
         fields = {key: _text(each) for key, each in _entries(at).items()}
         source, has_target, _ = _text(at).partition(":")
         if fields.get("type") == "volume":
-            source, has_target = fields.get("source", ""), ":"
+            source = fields.get("source", "")
+            has_target = ":"
         if has_target and source and source[0] not in "/.~" and source not in volumes:
             problem = f"the volume {source} is not declared, and starts empty"
             advice = f"list it under the top-level `volumes`, or write ./{source} for a folder"

@@ -118,7 +118,8 @@ def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator
             fits = size + len(file.content) <= FILES_MAX and count < MAX_FILE_COUNT
             is_plain = _is_plain_text(file) and ("permissions", each.path[1]) not in paths
             if each.path[1] in legacy or (fits and is_plain):
-                size, count = size + len(file.content), count + 1
+                size = size + len(file.content)
+                count = count + 1
             else:
                 field = ManifestField(("mounts", each.path[1]), each.value, each.at)
         yield field

@@ -19,7 +19,8 @@ DEFAULTS_NOTE = (
 
 def without_defaults(workload: Workload) -> Workload:
     """Return a workload without Compose's defaults, which are not worth a security warning."""
-    security, resources = workload.security, workload.resources
+    security = workload.security
+    resources = workload.resources
     has_capabilities = bool(security.capabilities or security.root_capabilities)
     security = replace(
         security,
@@ -66,7 +67,8 @@ def keep_volume_access(workload: Workload, before: Workload | None, *, has_data:
 
     That release gave DAC_OVERRIDE to every user, so such a volume may belong to root.
     """
-    name, security = "DAC_OVERRIDE", workload.security
+    name = "DAC_OVERRIDE"
+    security = workload.security
     if before is None or not has_data or name not in security.root_capabilities:
         return workload
     if name not in before.security.capabilities or name in before.security.root_capabilities:

@@ -110,7 +110,8 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
 def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) -> ConversionResult:
     """Convert a Compose file; raise one `ManifestError` that lists all errors."""
     loaded = loading.load_project(text, request, files)
-    top, services = loaded.top, loaded.services
+    top = loaded.top
+    services = loaded.services
     folder = posixpath.dirname(request.file)
     project = ComposeProject(
         name=loaded.name,
@@ -210,7 +211,8 @@ def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, Yam
 
 def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) -> ConversionResult:
     """Translate every service; report all errors at once."""
-    top, services = loaded.top, loaded.services
+    top = loaded.top
+    services = loaded.services
     problems = list(loaded.errors)
     outcomes: dict[str, list[Translation]] = {}
     for name, at in services.items():

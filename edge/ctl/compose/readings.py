@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from edge.ctl.compose import privileges
 from edge.model import ROOT_CAPABILITIES, Resources, Workload
 
-LEGACY, CURRENT = "0.2.0", "0.3.0"
+LEGACY = "0.2.0"
+CURRENT = "0.3.0"
 KEY = "read_as"
 """The key of the top-level ``x-edge`` that chooses a reading."""
 LABEL = "tutti.read-as"

@@ -128,7 +128,8 @@ class ReferenceResolver:
         return result
 
     def _base_services(self, file: YamlCursor) -> dict[str, YamlCursor]:
-        name, scope = resolve_path(file), self._files.scopes[file.node.file]
+        name = resolve_path(file)
+        scope = self._files.scopes[file.node.file]
         if (name, scope) not in self._base_files:
             root = self._load(file, scope, posixpath.dirname(name))
             self._base_files[name, scope] = declared_services(root)
@@ -140,7 +141,8 @@ class ReferenceResolver:
         for entry in include.as_list() if include is not None else ():
             included = self._load_included(entry, scope, trail)
             for key in TOP_LEVEL_SECTIONS:
-                theirs, ours = included.get(key), entries.get(key)
+                theirs = included.get(key)
+                ours = entries.get(key)
                 if isinstance(theirs, MapNode):
                     entries[key] = self._add_section(key, theirs, ours)
         return replace(root, entries=entries)
@@ -178,7 +180,8 @@ class ReferenceResolver:
         if key == "services":
             return self.merger.merge(theirs, ours, key)
         for name in sorted(theirs.entries.keys() & ours.entries.keys()):
-            other, own = theirs.entries[name], ours.entries[name]
+            other = theirs.entries[name]
+            own = ours.entries[name]
             own_keys = own.entries.keys() if isinstance(own, MapNode) else set()
             if isinstance(other, MapNode) and (lost := sorted(other.entries.keys() - own_keys)):
                 problem = f"{key}.{name} replaces the definition in {other.file}"

@@ -272,7 +272,8 @@ def _seal_or_warn(
     outcomes: list[Translation], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[Translation]:
     """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
-    at, path = entry.field.at, entry.field.path
+    at = entry.field.at
+    path = entry.field.path
     target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     is_listed = _is_listed_as_secret(entry, project)

@@ -10,7 +10,8 @@ import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
 
-PUBLIC_KEY, SECRET_KEY = "public", "secret"
+PUBLIC_KEY = "public"
+SECRET_KEY = "secret"  # noqa: S105
 
 
 class SecretRules(msgspec.Struct, frozen=True, kw_only=True):

@@ -78,9 +78,13 @@ def choose_seeds(
     base = posixpath.dirname(bare.file)
     rules = result.secret_rules
     known = rules.searched_values({e.decode(errors="replace").strip() for e in bare.given.values()})
-    candidates, local, origins, notices = [], {}, {}, []
+    candidates = []
+    local = {}
+    origins = {}
+    notices = []
     for volume, (source, at) in _requested_seeds(result).items():
-        path, origins[volume] = posixpath.normpath(posixpath.join(base, source)), at
+        path = posixpath.normpath(posixpath.join(base, source))
+        origins[volume] = at
         is_read_only = path not in result.writable_folders
         is_content = is_read_only  # and not data, which a program can start without
         try:
@@ -99,7 +103,8 @@ def choose_seeds(
                 f"warning: {place}: {path} is sent without {join_truncated(skipped)}: {why}"
             )
     empty = {each.volume for each in candidates if each.is_empty}
-    content, secrets = without_seeds(result).content, list(result.secrets)
+    content = without_seeds(result).content
+    secrets = list(result.secrets)
     room = signed_bytes_max(bare) - len(msgspec.json.encode([e.template for e in bare.workloads]))
     candidates.sort(key=lambda each: (each.size, each.volume))
     content, problems = _add_seeds(content, candidates, room)
@@ -154,7 +159,8 @@ def _candidate(
     volume: str, source: str, folder: Folder, known: Collection[str], rules: SecretRules
 ) -> _Candidate:
     """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
-    secrets, entries = {}, []
+    secrets = {}
+    entries = []
     for entry in folder.entries:
         path = posixpath.join(rules.folder, source, entry.path)
         listed = rules.is_secret_path(path)

@@ -36,7 +36,9 @@ ERROR_PAGE_RELOAD_SECONDS = 5
 HTML_CONTENT_TYPE = "text/html; charset=utf-8"
 LOGIN_HINT_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
 PROC_NET_TCP = Path("/proc/net/tcp")
-LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
+LOCAL_COLUMN = 1
+REMOTE_COLUMN = 2
+UID_COLUMN = 7
 PROC_NET_TCP_READ_ATTEMPTS = 3
 """How often to read /proc/net/tcp, which can miss a socket if it changes during a read."""
 LSOF = Path("/usr/sbin/lsof")
@@ -131,7 +133,8 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         """Serve requests until the browser disconnects; drop excess connections."""
         if not self.server.connection_slots.acquire(blocking=False):
             return
-        client, server = self.client_address, self.connection.getsockname()
+        client = self.client_address
+        server = self.connection.getsockname()
         self._user = peer_uid(client[:2], server[:2])
         try:
             super().handle()

@@ -47,7 +47,8 @@ def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) ->
 
 
 def _check_health(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> str:
-    name, version = deployment.name, deployment.version
+    name = deployment.name
+    version = deployment.version
     rows = earlier = failed_update.rolled_back_services(fleet.hub.replicas(name), version)
     if rows and may_wait:
         time.sleep(SETTLE_AFTER_RESTART_SECONDS)

@@ -158,7 +158,8 @@ class ProjectFolder:
         """Resolve paths relative to ``start``, by default the folder of ``file``."""
         self._folder = Path(file).parent
         self._protected = ProtectedFiles()
-        self._start, self._on_read = start or self._folder, on_read
+        self._start = start or self._folder
+        self._on_read = on_read
         self._contents: dict[Path, FolderContents | OSError] = {}
         """Each folder is read once, however many services mount it."""
 
@@ -346,7 +347,8 @@ def _keep_releases_and_scope(
 
     A dry run returns the problems instead, so that the user can review the differences.
     """
-    rejected, problems = opened.unverified_deployment(request.name), []
+    rejected = opened.unverified_deployment(request.name)
+    problems = []
     if request.origins or (rejected and rejected.origins):
         from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
 
@@ -363,7 +365,8 @@ def _keep_releases_and_scope(
 
 def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> DeployPlan:
     """Return the plan, in which a workload runs nowhere if no device can get its image."""
-    plan, deployed = draft.plan, draft.before.workloads if draft.before else ()
+    plan = draft.plan
+    deployed = draft.before.workloads if draft.before else ()
     placements = ((each.workload, each.node) for each in plan.changes if each.node)
     reasons = hub_images.undeliverable_workloads(
         draft.deployment.workloads, deployed, placements, nodes
@@ -566,7 +569,8 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
     changed = []
     for name in sealed:
         with suppress(TrustError):  # deploy sets a value that it cannot open again
-            box, opener = opened.boxes[name], opened.operator_key.opener
+            box = opened.boxes[name]
+            opener = opened.operator_key.opener
             if trust.open_secret(box, opener, opened.ledger) == given[name]:
                 continue
         changed.append(name)

@@ -23,7 +23,8 @@ def wait_for_deploy(
     opened: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
     """Wait for a deploy, and for the rotation of the secrets that it supplies or hands over."""
-    deployment, began = draft.deployment, time.monotonic()
+    deployment = draft.deployment
+    began = time.monotonic()
     tracker = StabilityTracker(
         workloads=deployment.workloads,
         is_compose=draft.is_compose,

@@ -36,7 +36,8 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
 
 def _merge_reasons(messages: Iterable[str]) -> list[str]:
     """Merge the messages of the form ``cannot place REPLICA: REASON`` that have the same reason."""
-    others, prefix = [], "cannot place "
+    others = []
+    prefix = "cannot place "
     replicas: dict[str, list[str]] = {}
     for message in messages:
         if message.startswith(prefix) and ": " in message:
@@ -56,7 +57,8 @@ def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -
     changes = _auto_placed_data(draft)
     if not changes:
         return
-    name, nodes = draft.plan.name, join_truncated(sorted({each.node for each in changes}))
+    name = draft.plan.name
+    nodes = join_truncated(sorted({each.node for each in changes}))
     left = join_truncated(sorted({each.before for each in changes if each.before}))
     behind = f", and leave its data on {left} behind" if left else ""
     if is_yes or sys.stdin.isatty():

@@ -36,7 +36,8 @@ OFFLINE_HINT = (
 DEFAULT_WATCH_TIMEOUT = 120.0
 """Seconds to watch a deploy that has no rollout waves. A rollout has its own deadline."""
 TIMEOUT_LINES_SHOWN = 10  # the status lists unhealthy replicas first
-HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
+HTTP_NOT_FOUND = 404
+HTTP_SERVER_ERROR = 500
 
 T = TypeVar("T")
 PollFunction = Callable[[str, float], tuple[T | None, str]]
@@ -103,7 +104,8 @@ def _stability_poller(
         nonlocal status, shown
         wait = min(wait, SETTLE_POLL_INTERVAL) if tracker.is_timing else wait
         update, etag = hub.status(name, etag, wait)
-        status, before = update or status, shown
+        status = update or status
+        before = shown
         shown = tracker.review(status, time.monotonic()) if status else None
         return (hub.decrypt_rollout_logs(shown) if shown and shown != before else None), etag
 
@@ -121,7 +123,8 @@ def wait_until_deployed(
     """Watch until the revision is healthy everywhere; raise on any other outcome."""
     tracker = tracker or StabilityTracker(workloads=deployment.workloads)
     began = time.monotonic()
-    name, version = deployment.name, deployment.version
+    name = deployment.name
+    version = deployment.version
     ask: PollFunction[RolloutView] = partial(opened.hub.get_rollout_status, name)
     if not has_staged_rollout(deployment):
         ask = _stability_poller(opened.hub, name, tracker)
@@ -217,7 +220,8 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
 
 def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) -> None:
     """Wait until no online device runs any replica of the deployment."""
-    watch, log = LongPoller(partial(hub.status, name), timeout), PlainTextProgressView()
+    watch = LongPoller(partial(hub.status, name), timeout)
+    log = PlainTextProgressView()
     lines: tuple[str, ...] = ()
     try:
         while watch.seconds_left > 0:
@@ -245,8 +249,10 @@ def wait_until_scaled_down(
 
     Raises if an offline device may still run such a replica of a workload named in ``reduced``.
     """
-    name, version = deployment.name, deployment.version
-    watch, log = LongPoller(partial(hub.status, name), timeout), PlainTextProgressView()
+    name = deployment.name
+    version = deployment.version
+    watch = LongPoller(partial(hub.status, name), timeout)
+    log = PlainTextProgressView()
     lines: tuple[str, ...] = ()
     while watch.seconds_left > 0:
         status = watch.poll(LONG_POLL_SECONDS)
@@ -287,7 +293,8 @@ def wait_until_moved(
 
     def ask(_etag: str, _wait: float) -> tuple[MoveProgress, str]:
         # In this order, a replica is never seen on its target before its move is seen.
-        replicas, nodes = hub.replicas(), hub.nodes()
+        replicas = hub.replicas()
+        nodes = hub.nodes()
         reports = nodes if tracker.moving or tracker.unconfirmed else ()
         progress = tracker.review(reports, replicas, time.monotonic() - began)
         if why := tracker.superseded_reason(nodes, is_finished=progress.is_finished):
@@ -295,7 +302,9 @@ def wait_until_moved(
         return progress, ""
 
     limit = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
-    poller, log, deadline = LongPoller(ask, None), PlainTextProgressView(), began + limit
+    poller = LongPoller(ask, None)
+    log = PlainTextProgressView()
+    deadline = began + limit
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         progress = poller.poll(0.0)

@@ -62,7 +62,8 @@ def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     strict = {w.name for w in inputs.deployment.workloads if w.failover == "strict"}
     if not strict:
         return frozenset()
-    name, sites = inputs.deployment.name, _sites(inputs)
+    name = inputs.deployment.name
+    sites = _sites(inputs)
     return frozenset(s.name for s in sites if strict & _slots_by_workload(s, name).keys())
 
 
@@ -112,7 +113,9 @@ def _on_site(simulator: FailureSimulator, moves: str, workload: Workload) -> str
 def _describe_strict(simulator: FailureSimulator, moves: str) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
     site = simulator.site
-    voters, count, need = site.voters, len(site.voters), quorum_size(len(site.voters))
+    voters = site.voters
+    count = len(site.voters)
+    need = quorum_size(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters (quorum); see `edgectl site voters`"
     if count == 1:

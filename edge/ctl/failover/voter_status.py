@@ -38,7 +38,8 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
     if document is None:
         return VoterStatus(site=site)
     names = {each.id: each.name for each in voters.approved_site_devices(ledger, site)}
-    stream, version = f"voters/{site}", document.version
+    stream = f"voters/{site}"
+    version = document.version
     held = {row.id for row in rows if row.held.get(stream, 0) >= version}
     need = voters.quorum_size(len(document.voters))
     gone = tuple(sorted(each for each in document.voters if each not in names))
@@ -104,7 +105,8 @@ def voter_change_wait_reason(status: VoterStatus) -> str:
 
 def describe_quorum(status: VoterStatus) -> str:
     """Describe how many of a site's quorum members must grant a lease, and how many may fail."""
-    count, names = len(status.voters), ", ".join(status.voters)
+    count = len(status.voters)
+    names = ", ".join(status.voters)
     if not count:
         return f'site {status.site} has no voters, so failover = "strict" replicas cannot run there'
     if status.gone:
@@ -128,7 +130,8 @@ def describe_quorum(status: VoterStatus) -> str:
 
 def replacement_advice(status: VoterStatus) -> tuple[str, ...]:
     """Return how to replace each voter that can no longer vote."""
-    command, lines = f"edgectl site voters {status.site}", []
+    command = f"edgectl site voters {status.site}"
+    lines = []
     for voter in status.gone:
         steps = [f"`{command} --remove {voter}`", f"`{command} --add NODE`"]
         first, second = steps if status.voters[1:] else reversed(steps)  # the list is never empty
@@ -147,7 +150,8 @@ def describe_voter_change(before: VoterStatus, after: VoterStatus) -> str:
     """Describe which lease quorum members were added and removed between two lists."""
     if not before.version:
         return f"site {after.site}: the voters are {', '.join(after.voters)}"
-    new, old = set(after.voters), set(before.voters)
+    new = set(after.voters)
+    old = set(before.voters)
     added = [f"added voter {name}" for name in sorted(new - old)]
     removed = [f"removed voter {name}" for name in sorted(old - new)]
     return f"site {after.site}: {', '.join((*added, *removed))}"

@@ -85,7 +85,8 @@ def voter_transition_steps(
     """
     if not before:
         return (tuple(after),)
-    current, versions = tuple(before), []
+    current = tuple(before)
+    versions = []
     while changes := {*current} ^ {*after}:
         allowed = (e for e in changes if len(current) != (1 if e in current else VOTERS_MAX))
         _, _, voter = min(((e in online) == (e in current), e in current, e) for e in allowed)
@@ -96,7 +97,8 @@ def voter_transition_steps(
 
 def voter_quorum_messages(voters: int, devices: int) -> tuple[str, ...]:
     """Describe how many failures a quorum of ``voters`` out of ``devices`` devices tolerates."""
-    need, lost = quorum_size(voters), voters - quorum_size(voters)
+    need = quorum_size(voters)
+    lost = voters - quorum_size(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
     if voters == 2:  # noqa: PLR2004 - the most common question
         advice = "add a witness (a third, cordoned device) so that either may fail"

@@ -116,7 +116,8 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
     if not succession.has_lapsed_operator(fleet.ledger, fleet.now()):
         return Review(ledger=fleet.ledger, verdicts={}, missed_deletions={})
     fleet.sync_restricted_keys()  # a rollout command can be for a deploy key's revision
-    ledger, verdicts = copy.deepcopy(fleet.ledger), {}
+    ledger = copy.deepcopy(fleet.ledger)
+    verdicts = {}
     everyone = (replace(e, expires_at=authority.TIMESTAMP_MAX) for e in ledger.operators.values())
     ledger.trust = replace(fleet.trusted_keys, operators=tuple(everyone))
     for prefix in prefixes:
@@ -158,7 +159,8 @@ def sign_again(
         if isinstance(document, Node):  # another lapsed operator may have enrolled the device
             fleet.ledger.members[document.device] = review.ledger.members[document.device]
         fleet.ledger.record(review.verdicts[document.stream])
-    next_version, now = fleet.store.next_document_version, fleet.now()
+    next_version = fleet.store.next_document_version
+    now = fleet.now()
     versioned = (
         _take_over_approval(each, review.ledger, operator) if isinstance(each, Node) else each
         for each in confirmed

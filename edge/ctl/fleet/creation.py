@@ -67,7 +67,8 @@ def _write_files(folder: Path, settings: NewFleetSettings, now: float) -> Contex
     key = keys.generate("operator", settings.operator, settings.passphrase)
     keys.write(folder / ROOT_KEY_FILE, root_key)
     keys.write(folder / OPERATOR_KEY_FILE, key)
-    name, expires_at = settings.operator, settings.expires_at
+    name = settings.operator
+    expires_at = settings.expires_at
     operator = Operator(name=name, key=key.public, seal=key.seal, expires_at=expires_at)
     document = trust_chain.initial_trust_document(settings.fleet, root_key.public, operator, now)
     anchor = root_fingerprint(document.root)

@@ -32,7 +32,8 @@ def device_document_names(devices: Collection[str]) -> tuple[str, ...]:
 
 
 def _is_known(row: NodeRow, ledger: Ledger) -> bool:
-    member, node = ledger.head(f"member/{row.id}"), ledger.head(f"node/{row.id}")
+    member = ledger.head(f"member/{row.id}")
+    node = ledger.head(f"node/{row.id}")
     return (
         member is not None
         and member.digest == row.member

@@ -126,7 +126,8 @@ def scheduling_rejection_reasons(
     view: NodeView, deployments: Iterable[Deployment], replicas: Sequence[ReplicaRow]
 ) -> dict[str, str]:
     """Return workload → why it is not scheduled on this device, for those that are not."""
-    load, signed = Load(), tuple(deployments)
+    load = Load()
+    signed = tuple(deployments)
     workloads = {(d.name, w.name): w for d in signed for w in d.workloads}
     needs = {each.name: schemas.required_schema(each) for each in signed}
     for row in replicas:
@@ -196,7 +197,8 @@ def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[Histor
     """Convert events to the steps that `edgectl why` shows, without repetitions."""
     unique: dict[tuple[str, str], HistoryEntry] = {}
     for event in events:
-        by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
+        by = event.node if _is_from_device(event) else "hub"
+        text = _event_text(event)
         text = f"{event.slot}: {text}" if with_slots and event.slot else text
         unique.pop((by, text), None)
         unique[by, text] = HistoryEntry(at=happened_at(event), by=by, text=text)

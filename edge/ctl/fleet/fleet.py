@@ -234,7 +234,8 @@ class Fleet(Struct, kw_only=True):
 
     def permitted_deployments(self) -> tuple[Deployment, ...]:
         """Return the deployments that are within this operator's permission scope."""
-        scope, known = self.local_operator.scope.name, self.ledger.deployments.values()
+        scope = self.local_operator.scope.name
+        known = self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
     def build_deployment_tombstone(self, name: str) -> Tombstone:
@@ -351,7 +352,9 @@ class Fleet(Struct, kw_only=True):
         self, drafts: Iterable[Document], sealed: Iterable[bytes]
     ) -> tuple[Result, ...]:
         """Submit signed documents, and record them once the hub accepts them."""
-        drafts, sealed, now = tuple(drafts), tuple(sealed), self.now()
+        drafts = tuple(drafts)
+        sealed = tuple(sealed)
+        now = self.now()
         check_hub_supports_documents(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
             _precheck(data, self.ledger, now, document)
@@ -501,7 +504,8 @@ def open_fleet(name: str | None = None) -> Fleet:
 
 
 def _open_with_credential(credential: Credential) -> Fleet:
-    context, folder = credential.context, credential.folder
+    context = credential.context
+    folder = credential.folder
     store = trust_store.load(folder, context.fleet, context.anchor)
     if store.ledger.trust is None:
         bootstrap.fetch_trusted_keys(store, context.hub, credential.trust)

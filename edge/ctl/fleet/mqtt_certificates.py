@@ -37,7 +37,8 @@ def check_client_name(name: str) -> None:
 
 def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificate:
     """Request a certificate from the hub; write it, its key and the fleet's CA."""
-    subject, seed = READ_ONLY_CLIENT_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
+    subject = READ_ONLY_CLIENT_PREFIX + name
+    seed = secrets.token_bytes(sealing.SEED_BYTES)
     stream = f"certificate/{subject}"
     fleet.fetch(stream)
     _warn_of_lost_request(fleet, name, stream)

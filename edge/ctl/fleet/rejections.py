@@ -91,7 +91,8 @@ def examine_rejection(data: bytes, verdict: Refused, ledger: Ledger) -> Rejectio
 
 def unverified_document(stream: str, rejected: Rejections, ledger: Ledger) -> Document | None:
     """Return an authentic but rejected document, unless a verified one has replaced it."""
-    rejection, head = rejected.get(stream), ledger.head(stream)
+    rejection = rejected.get(stream)
+    head = ledger.head(stream)
     if rejection is None or rejection.document is None or not rejection.is_authentic:
         return None
     return None if head and head.counter >= rejection.document.counter else rejection.document
@@ -110,7 +111,8 @@ def lapsed_enrolments(rejected: Rejections, ledger: Ledger) -> dict[str, Rejecti
 
 def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, now: float) -> str:
     """Return the warning for a rejected document, or "" if it needs none."""
-    verdict, document = rejection.verdict, rejection.document
+    verdict = rejection.verdict
+    document = rejection.document
     if (verdict.kind, verdict.reason) in EXPECTED_REJECTIONS:
         return ""
     if isinstance(document, Node) and _is_revoked(document.device, rejected, ledger):

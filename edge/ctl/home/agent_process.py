@@ -29,7 +29,8 @@ def main(arguments: list[str]) -> None:
     """Start the key agent as a daemon: fork, and serve the inherited socket in the child."""
     if os.fork():
         os._exit(0)
-    descriptor, path = int(arguments[0]), Path(arguments[1])
+    descriptor = int(arguments[0])
+    path = Path(arguments[1])
     _disable_dumps()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with socket.socket(fileno=descriptor) as listener:
@@ -42,7 +43,8 @@ def main(arguments: list[str]) -> None:
 
 
 def _serve(listener: socket.socket) -> None:
-    ring, first_key_by = Keyring(), system.uptime() + FIRST_KEY_TIMEOUT
+    ring = Keyring()
+    first_key_by = system.uptime() + FIRST_KEY_TIMEOUT
     while True:
         ring.drop_expired(system.uptime())
         end = ring.next_expiry if ring.was_used else first_key_by

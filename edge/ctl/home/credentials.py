@@ -15,7 +15,8 @@ from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
 from edge.errors import ConfigError
 
-DEPLOY_KEY_VARIABLE, OPERATOR_KEY_VARIABLE = "EDGE_DEPLOY_KEY", "EDGE_OPERATOR_KEY"
+DEPLOY_KEY_VARIABLE = "EDGE_DEPLOY_KEY"
+OPERATOR_KEY_VARIABLE = "EDGE_OPERATOR_KEY"
 PREFIXES = {
     DEPLOY_KEY_VARIABLE: "tutti-deploy-key-1:",
     OPERATOR_KEY_VARIABLE: "tutti-operator-key-1:",

@@ -202,7 +202,8 @@ def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
 
 
 def _derive_key(passphrase: str, salt: bytes, operations: int, memory: int) -> bytes:
-    size, algorithm = sodium.crypto_secretbox_KEYBYTES, sodium.crypto_pwhash_ALG_ARGON2ID13
+    size = sodium.crypto_secretbox_KEYBYTES
+    algorithm = sodium.crypto_pwhash_ALG_ARGON2ID13
     return sodium.crypto_pwhash_alg(size, passphrase.encode(), salt, operations, memory, algorithm)
 
 

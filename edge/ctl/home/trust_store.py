@@ -134,7 +134,8 @@ class TrustStore(Struct, kw_only=True):
 
     def next_secret_version(self, name: str) -> int:
         """Return a version above all copies of a secret, even those for unverified recipients."""
-        streams, prefix = (*self.ledger.heads, *self.signed, *self.used_versions), f"secret/{name}/"
+        streams = (*self.ledger.heads, *self.signed, *self.used_versions)
+        prefix = f"secret/{name}/"
         copies = (each for each in streams if each.startswith(prefix))
         return max(map(self.next_document_version, copies), default=1)
 
@@ -191,7 +192,8 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
         if not isinstance(verdict, Accepted):
             raise _damaged(folder / TRUST_CHAIN_FILE, "a signed document in the file is invalid")
         ledger.record(verdict)
-    head, seen = ledger.head("trust"), stored.heads.get("trust")
+    head = ledger.head("trust")
+    seen = stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
         raise _damaged(folder / TRUST_CHAIN_FILE, "it is older than a version seen earlier")
     for stream, each in stored.heads.items():
@@ -214,7 +216,8 @@ def require_verified_document(verdict: Accepted | Known | Refused, subject: str)
 
 def _new_names(before: CompletionNames, ledger: Ledger, served: Collection[str]) -> CompletionNames:
     """Return the shell completion names, updated from the documents that the hub served."""
-    nodes, deployments = set(before.nodes), set(before.deployments)
+    nodes = set(before.nodes)
+    deployments = set(before.deployments)
     for name, device in ledger.names.items():
         if f"member/{device}" in served:
             exists = device in ledger.members and not ledger.is_revoked(device)

@@ -41,7 +41,10 @@ from edge.sealing import Signer
 if TYPE_CHECKING:
     from edge.blobs.hub_client import BlobClient
 
-HTTP_OK, HTTP_NOT_MODIFIED, HTTP_UNAUTHORISED, HTTP_NOT_FOUND = 200, 304, 401, 404
+HTTP_OK = 200
+HTTP_NOT_MODIFIED = 304
+HTTP_UNAUTHORISED = 401
+HTTP_NOT_FOUND = 404
 HUB_ERROR_PREFIX = "the hub returned an error: "
 SUBMIT_SUCCESS_RESULTS = frozenset({"accepted", "known"})
 SESSION_EXPIRY_MARGIN = 30.0  # seconds; a token this close to expiry is not used
@@ -357,7 +360,8 @@ class HubClient:
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its MQTT broker, which takes some seconds."""
         self.get_rejection_counts()  # renews the session
-        path, signed = "/v1/broker/checks", self._auth_header()
+        path = "/v1/broker/checks"
+        signed = self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
         if reply.status == HTTP_NOT_FOUND:
             raise _too_old("broker checks")
@@ -517,7 +521,8 @@ def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
         is_full = size + len(document) > MAX_BATCH_PAYLOAD_BYTES
         if batch and (is_full or len(batch) == envelope.BUNDLE_COUNT_MAX):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(document)
         size += len(document) + 1
     if batch:
@@ -544,9 +549,11 @@ def _require_ok(reply: HttpReply) -> HttpReply:
         return reply
     try:
         failure = msgspec.json.decode(reply.body, type=Error).error
-        reason, problem = failure.reason, failure.problem
+        reason = failure.reason
+        problem = failure.problem
     except (msgspec.MsgspecError, RecursionError):
-        reason, problem = "refused", f"HTTP status {reply.status}"
+        reason = "refused"
+        problem = f"HTTP status {reply.status}"
     prefix = "" if problem.startswith("there is no ") else HUB_ERROR_PREFIX
     raise RequestError(reply.status, reason, prefix + problem)
 

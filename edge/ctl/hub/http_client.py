@@ -260,7 +260,9 @@ class HubConnection:
 
     def connect(self) -> http.client.HTTPConnection:
         """Return a new, verified connection to the server, which the caller must close."""
-        host, port, context = self.at.host, self.at.port, self._context
+        host = self.at.host
+        port = self.at.port
+        context = self._context
         proxy = proxies.choose_proxy(self.at.scheme, host, port, os.environ) if context else None
         inner = client.new_connection(host, port, context, proxy, CONNECT_TIMEOUT)
         resolved = addresses.resolve(host, port) if context and not proxy else ()

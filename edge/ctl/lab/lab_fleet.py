@@ -39,7 +39,8 @@ from edge.lab.layout import (
 from edge.lab.servers import postgresql
 from node.device.device import CERTIFICATE_FILE
 
-HUB_PORT, BROKER_PORT = 8443, 8883
+HUB_PORT = 8443
+BROKER_PORT = 8883
 ENROL_TIMEOUT = 90.0
 """Seconds to wait for all devices to enrol. Three devices take about 4 s on two cores."""
 SERVER_START_TIMEOUT = 90.0
@@ -47,12 +48,14 @@ SERVER_START_TIMEOUT = 90.0
 POLL_INTERVAL = 0.2
 EXECUTABLE_MODE = 0o755
 SOURCE_ROOT = Path(__file__).parents[3]
-HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
+HUB_PROGRAM = "edge-hub"
+NODE_PROGRAM = "edge-node"
 PROGRAMS_ENV_VAR = "EDGE_LAB_PROGRAMS"
 """For benchmarks: a folder with the edge-hub and edge-node scripts to run as the lab's daemons."""
 NODE_UNIT_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}
 """The variables with which `edge-node.service` reduces the daemon's memory."""
-DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
+DATABASE_PROGRAM = "postgres"
+BROKER_PROGRAM = "ejabberd"
 JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
 """Public registries for which the lab's own registry is configured as a mirror."""
@@ -287,7 +290,8 @@ class LabFleet:
             self.start(machine.name)
         for machine in self.lab.machines_of_kind(HUB_MACHINE_NAME)[1:]:
             if not (machine.state / "hub.key").exists():
-                backup, own = str(machine.run / "hub.backup"), str(machine.state)
+                backup = str(machine.run / "hub.backup")
+                own = str(machine.state)
                 self._hub("backup", backup, *first)
                 self._hub("restore", backup, "--state", own, "--listen", machine.address)
             self.start(machine.name)
@@ -323,7 +327,8 @@ class LabFleet:
 
     def _wait(self, name: str, port: int) -> None:
         """Wait until a server listens; raise `LabError` if it does not."""
-        end, program = time.monotonic() + SERVER_START_TIMEOUT, self.machine_daemon_name(name)
+        end = time.monotonic() + SERVER_START_TIMEOUT
+        program = self.machine_daemon_name(name)
         address = self.lab.machine(name).address
         while self.substrate.pid_of(name, program) and time.monotonic() < end:
             try:
@@ -360,7 +365,8 @@ class LabFleet:
     def _write_scripts(self) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE_MODE)
-        root, python = shlex.quote(str(SOURCE_ROOT)), shlex.quote(sys.executable)
+        root = shlex.quote(str(SOURCE_ROOT))
+        python = shlex.quote(sys.executable)
         for hub in self.lab.machines_of_kind(HUB_MACHINE_NAME):
             script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
@@ -390,7 +396,8 @@ class LabFleet:
     def _edgectl(self, *arguments: str, bare: bool = False) -> str:
         """Run an edgectl command in this process, which is faster; return its stdout."""
         context_args = () if bare else ("--context", self.context_name)
-        stdout, stderr = io.StringIO(), io.StringIO()
+        stdout = io.StringIO()
+        stderr = io.StringIO()
         try:
             with redirect_stdout(stdout), redirect_stderr(stderr):
                 main.main([*context_args, *arguments])

@@ -85,7 +85,8 @@ class LogPrinter(Struct, kw_only=True):
     def _watch(self) -> None:
         """Queue the replica list whenever it changes, as replicas move or are added."""
         self._has_begun.wait(REPLICA_WATCH_DELAY)
-        hub, etag = self.fleet.new_hub_client(), ""
+        hub = self.fleet.new_hub_client()
+        etag = ""
         while True:
             try:
                 rows, etag = hub.list_replicas_if_changed("", etag, POLL_TIMEOUT if etag else 0.0)

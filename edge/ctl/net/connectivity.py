@@ -61,7 +61,8 @@ def check_connectivity(
     caller, service = between
     owner, _, name = service.partition("/")
     is_open = (owner, name) in policy.fleet_wide_services(deployments)
-    copies, devices = tuple(replicas), tuple(nodes)
+    copies = tuple(replicas)
+    devices = tuple(nodes)
     calling = [row for row in copies if row.node and _workload(row) == caller]
     called = [row for row in copies if _workload(row) == service]
     return (

@@ -13,7 +13,8 @@ from typing import Protocol, TextIO
 from edge.ctl.output import terminal
 from edge.text_utils import replace_unprintable
 
-ANSI_CURSOR_UP, ANSI_CLEAR_BELOW = "\x1b[{}F", "\x1b[J"
+ANSI_CURSOR_UP = "\x1b[{}F"
+ANSI_CLEAR_BELOW = "\x1b[J"
 LINES_RESERVED_FOR_PROMPT = 1  # lines of the screen left for the prompt
 ELLIPSIS = "…"
 REPEAT_INTERVAL = 60.0
@@ -42,7 +43,8 @@ class PlainTextProgressView:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Start with no lines printed."""
-        self._print_line, self._clock = print_line, clock
+        self._print_line = print_line
+        self._clock = clock
         self._printed_at: dict[str, float] = {}
         self._printed: frozenset[str] = frozenset()
 

@@ -62,7 +62,9 @@ def find_login(
     file: AuthFile, registry: str, repository: str
 ) -> RegistryAccess | CredentialHelper | None:
     """Return the login for an image, the credential helper that has it, or None."""
-    spellings, helpers, auths = _spellings(registry), file.cred_helpers, file.auths
+    spellings = _spellings(registry)
+    helpers = file.cred_helpers
+    auths = file.auths
     for server in spellings:
         if name := (helpers or {}).get(server):
             return CredentialHelper(name, spellings)
@@ -108,7 +110,8 @@ def _access(entry: _Entry | None) -> RegistryAccess | None:
         return None
     if entry.identitytoken:
         return RegistryAccess(identity_token=entry.identitytoken)
-    name, password = entry.username or "", entry.password or ""
+    name = entry.username or ""
+    password = entry.password or ""
     if entry.auth:
         try:
             login = base64.b64decode(entry.auth).decode()

@@ -89,7 +89,8 @@ class ImageLookup:
         """
         if reference not in self._root_manifests:
             self.prefetch_manifest(reference)
-        registry, name = reference.registry, reference.repository
+        registry = reference.registry
+        name = reference.repository
         body = self._root_manifests[reference]
         try:
             known = self._query(reference.name, lambda repo: repo.platforms(body, wanted))
@@ -257,7 +258,8 @@ class _Repository:
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
         platform = indexes.decode_response(self.blob(config.digest), indexes.OciPlatform)
-        name, digest = platform.name or "unknown", indexes.content_digest(body)
+        name = platform.name or "unknown"
+        digest = indexes.content_digest(body)
         return PlatformImage(architecture=name, manifest=digest, image_id=config.digest)
 
     def blob(self, digest: str) -> bytes:
@@ -337,7 +339,8 @@ class _LimitedReader(io.BytesIO):
     """A file object that reads an image layer and raises `EOFError` after a byte limit."""
 
     def __init__(self, read: Callable[[int], bytes], left: int) -> None:
-        self._read, self._left = read, left
+        self._read = read
+        self._left = left
 
     def read(self, size: int | None = -1, /) -> bytes:
         if self._left <= 0:

@@ -182,7 +182,8 @@ class ImageResolver:
 
     def lacks_vm_disk(self, image: Image, fleet: Logins) -> bool:
         """Return whether an image is known to contain no virtual machine disk."""
-        name, digest = image.reference, image.platforms[0].manifest
+        name = image.reference
+        digest = image.platforms[0].manifest
         return self._start(fleet, lambda lookup: lookup.has_no_vm_disk(name, digest)).result()
 
     def is_registry(self, reference: Reference) -> bool:

@@ -43,7 +43,8 @@ class ReleaseImages:
     """Looks up images with this machine's own registry logins."""
 
     def __init__(self, fleet: Fleet) -> None:
-        self._fleet, self._resolver = fleet, images.image_resolver(fleet)
+        self._fleet = fleet
+        self._resolver = images.image_resolver(fleet)
         self._local: dict[str, LocalImage] = {}
 
     def from_registry(self, workload: Workload, reference: Reference) -> Image:
@@ -85,7 +86,8 @@ class ReleaseImages:
         for old, changed in zip(running.workloads, after, strict=True):
             if old.image == changed.image:
                 continue
-            before, kept = self._volume_paths(old), self._volume_paths(changed)
+            before = self._volume_paths(old)
+            kept = self._volume_paths(changed)
             if before is None or kept is None:
                 problem = f"cannot compare the VOLUME paths of {old.name}'s old and new image"
                 terminal.print_message(f"warning: {problem}")
@@ -133,7 +135,8 @@ class ReleaseImages:
 
     def _volume_paths(self, workload: Workload) -> set[str] | None:
         """Return the `VOLUME` paths that get an automatic volume; None if they cannot be read."""
-        image, resolver = workload.image, self._resolver
+        image = workload.image
+        resolver = self._resolver
         ids = [each.image_id for each in image.platforms if not platforms.lacks_image_id(each)]
         if hub_images.has_no_registry(image):
             with suppress(RequestError), closing(self._fleet.hub.new_blob_client()) as hub:

@@ -38,7 +38,8 @@ def with_failed_images_reverted(
     current: CurrentRevision, images: Mapping[str, Image], key: str
 ) -> dict[str, Image]:
     """Add the running image of each other workload whose release was rolled back."""
-    newest, running = current.newest, {e.name: e.image for e in current.effective.workloads}
+    newest = current.newest
+    running = {e.name: e.image for e in current.effective.workloads}
     changes = dict(images)
     for each in newest.workloads:
         if each.name in images or each.name not in newest.released:
@@ -63,7 +64,8 @@ def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> No
     if current.is_done or current.is_rolled_back:
         return
     fleet.fetch(f"control/{newest.name}")
-    replicas, control = fleet.hub.replicas(newest.name), fleet.ledger.controls.get(newest.name)
+    replicas = fleet.hub.replicas(newest.name)
+    control = fleet.ledger.controls.get(newest.name)
     if (
         wave_resolution.rollback_target(newest, replicas, control, current.rollout)
         == newest.version
@@ -77,7 +79,8 @@ def submit_as_operator(
     fleet: Fleet, current: CurrentRevision, images: Mapping[str, Image], note: str = ""
 ) -> Deployment:
     """Sign and submit the effective revision with these images and a new grant; return it."""
-    newest, changed = current.newest, grants.with_images(current.effective, images)
+    newest = current.newest
+    changed = grants.with_images(current.effective, images)
 
     def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
         new = replace(new, rollout=newest.rollout, note=note)

@@ -49,7 +49,8 @@ class StreamFile:
 
     def read(self, size: int) -> bytes:
         """Return ``size`` bytes, or fewer at the end of the stream."""
-        parts, length = [self._buffer], len(self._buffer)
+        parts = [self._buffer]
+        length = len(self._buffer)
         while length < size and (piece := self._stream.take()) is not None:
             parts.append(piece)
             length += len(piece)
@@ -65,7 +66,8 @@ class _ForwardingStream:
     """
 
     def __init__(self, stream: ByteStream, write: Callable[[bytes], object]) -> None:
-        self._stream, self._write = stream, write
+        self._stream = stream
+        self._write = write
         self.send = stream.send
         self.received = self.written = 0
 

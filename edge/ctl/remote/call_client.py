@@ -32,7 +32,8 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
     member = verify_enrolment(fleet, node)
-    call_id, ephemeral = (os.urandom(frames.CALL_ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
+    call_id = os.urandom(frames.CALL_ID_BYTES)
+    ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
     transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
     arguments = msgspec.json.encode(body).decode()
     action, target = audit.summarise_call(name, arguments)

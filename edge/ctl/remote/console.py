@@ -130,7 +130,8 @@ def print_output(stream: DeviceStream, *, is_raw: bool) -> int:
     sanitizers = {} if is_raw else {kind: OutputSanitizer() for kind in terminals}
     code = 0
     while (piece := stream.take()) is not None:
-        kind, content = piece[:1], piece[1:]
+        kind = piece[:1]
+        content = piece[1:]
         if kind == exec_stream.EXIT:
             code = exec_stream.decode_exit_code(content)
         elif kind in outputs:

@@ -58,7 +58,8 @@ def _find_obstacles(
     fleet: Fleet, node: NodeRow, rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow]
 ) -> dict[str, str]:
     """Return for each replica that may fail over why no neighbour can take it, or ""."""
-    peers, deployments = [e for e in rows if e.site == node.site], fleet.ledger.deployments.values()
+    peers = [e for e in rows if e.site == node.site]
+    deployments = fleet.ledger.deployments.values()
     site = SiteSnapshot(
         name=node.site,
         nodes=device_rows.scheduler_views(peers, fleet.ledger),
@@ -76,7 +77,8 @@ def _find_obstacles(
 
 def reboot_device(fleet: Fleet, node: str, *, now: bool) -> None:
     """Return once the device and its replicas are back; raise `CommandExit` otherwise."""
-    request, last = RebootRequest(id=os.urandom(8).hex(), now=now), None
+    request = RebootRequest(id=os.urandom(8).hex(), now=now)
+    last = None
     was_unhealthy = {e.slot for e in fleet.hub.replicas() if e.node == node and not e.healthy}
     heard_at = time.monotonic()
     while time.monotonic() - heard_at < REBOOT_DEADLINE:
@@ -88,7 +90,8 @@ def reboot_device(fleet: Fleet, node: str, *, now: bool) -> None:
                     _print(node, progress)
                 has_started = progress.state in {"rebooting", "recovering"}
                 request = replace(request, has_started=has_started)
-                last, heard_at = progress, time.monotonic()
+                last = progress
+                heard_at = time.monotonic()
         except EdgeError as error:
             if last is None or exit_code_for(error) not in CONNECTION_ERRORS:
                 raise

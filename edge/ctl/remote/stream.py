@@ -39,7 +39,8 @@ class HubFrameTransport:
         """Store the device, the remote call's id, and a hub connection for each direction."""
         self.node = node
         self.call = call
-        self._out, self._back = out, back
+        self._out = out
+        self._back = back
         self._after = 0
 
     def send(self, kind: int, content: bytes, audit_record: bytes = b"") -> None:

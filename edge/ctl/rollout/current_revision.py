@@ -37,7 +37,8 @@ def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
     """Ask the hub how the rollout of a verified revision went."""
     if newest.rollout is None or not newest.fallback:
         return CurrentRevision(newest=newest, effective=newest)
-    rollout, effective = fleet.hub.get_rollout_with_encrypted_logs(newest.name), newest
+    rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
+    effective = newest
     if rollout and rollout.phase in {"going-back", *outcome.ROLLED_BACK_PHASES}:
         rows = fleet.hub.revisions(newest.name)
         effective = old_revisions.fetch_revision(fleet, newest, newest.fallback, rows)

@@ -192,7 +192,8 @@ def rows_for_replicas(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple
 
 def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
     """Describe the effects of deleting a deployment, one line each."""
-    name, placed = deployment.name, [row for row in rows if row.node]
+    name = deployment.name
+    placed = [row for row in rows if row.node]
     places = join_truncated(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})

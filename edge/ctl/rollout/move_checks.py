@@ -79,12 +79,15 @@ def plan_drain(
     """Predict a drain; ``modes`` has the `drain_mode` of each drained device."""
     views = drain_status.simulate_drain(fleet.nodes.values(), modes, leave_data=leave_data)
     fleet = replace(fleet, nodes={view.name: view for view in views})
-    deployments, drained = fleet.ledger.deployments, frozenset(modes)
+    deployments = fleet.ledger.deployments
+    drained = frozenset(modes)
     after = drain_status.placement_after_drain(views, fleet.current, deployments, drained)
     tied = [slot for slot, node in after.places.items() if node in drained]
-    staying, unconfirmed = {}, set()
+    staying = {}
+    unconfirmed = set()
     for slot in tied:
-        source, unit = fleet.nodes[fleet.current[slot].node], replicas_sharing_data(fleet, slot)
+        source = fleet.nodes[fleet.current[slot].node]
+        unit = replicas_sharing_data(fleet, slot)
         is_tried = data_moves.is_moved_by_device(source, fleet.workloads(unit))
         if not is_tried:
             staying[str(slot)] = _why_not_tried(fleet, source)
@@ -102,7 +105,8 @@ def plan_drain(
 
 def replicas_moving_with(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:
     """Return a replica, and its `together` group or the jobs that share its volumes."""
-    deployment, workload = fleet.deployment(slot), fleet.current[slot].workload
+    deployment = fleet.deployment(slot)
+    workload = fleet.current[slot].workload
     others = [each for each in _replicas_beside(fleet, slot) if each != slot]
     if deployment.together:
         return (slot, *others)
@@ -113,7 +117,8 @@ def replicas_moving_with(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ..
 
 def replicas_sharing_data(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:
     """Return a replica, and all on its device that it is tied to by `together` or by volumes."""
-    unit, beside = list(replicas_moving_with(fleet, slot)), _replicas_beside(fleet, slot)
+    unit = list(replicas_moving_with(fleet, slot))
+    beside = _replicas_beside(fleet, slot)
     for member in unit:  # grows during the loop
         mounted = volumes.named_volumes(fleet.current[member].workload)
         unit += [
@@ -164,7 +169,8 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
 
     Secrets are not checked, because `edgectl move` can send them.
     """
-    name, deployment = target.name, fleet.deployment(unit[0])
+    name = target.name
+    deployment = fleet.deployment(unit[0])
     source = fleet.nodes[fleet.current[unit[0]].node]
     if target.site != source.site:
         return f"{name} is at site {target.site}, and a move stays within site {source.site}"
@@ -198,7 +204,8 @@ def _has_approved_neighbour(fleet: PlacementSnapshot, slot: Slot) -> bool:
 def _scheduling_problem(
     fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeView
 ) -> str | None:
-    load, deployment = Load(), fleet.deployment(unit[0])
+    load = Load()
+    deployment = fleet.deployment(unit[0])
     for slot, held in fleet.current.items():
         if held.node == target.name:
             load.add(slot, held.workload)

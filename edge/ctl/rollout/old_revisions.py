@@ -135,7 +135,8 @@ def verify_revision_chain(
     authenticate it.
     """
     revision: RevisionDocument = newest
-    last, is_chained = b"", True
+    last = b""
+    is_chained = True
     for last in documents:
         try:
             revision = verify_ancestor(last, revision, ledger) if is_chained else revision

@@ -130,7 +130,8 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
 
 def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
-    subject, after = f"{rollout.name}: revision {rollout.version}", took and f" ({took})"
+    subject = f"{rollout.name}: revision {rollout.version}"
+    after = took and f" ({took})"
     if rollout.phase != "promotable":
         up = _healthy_count(rollout)
         healthy = f"{up}/{len(rollout.units)} replicas healthy{after}"

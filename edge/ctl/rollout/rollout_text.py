@@ -234,7 +234,8 @@ def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special
 def _wave(rollout: RolloutView, number: int) -> str:
     members = (each for each in rollout.units if each.wave == number)
     counts = Counter(_replica_state(rollout, e) if e.node else "unscheduled" for e in members)
-    wave, verified = f"wave {number} of {rollout.waves}", f"{counts['proved']} of {counts.total()}"
+    wave = f"wave {number} of {rollout.waves}"
+    verified = f"{counts['proved']} of {counts.total()}"
     if not counts:
         return f"{wave}: empty"
     line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"

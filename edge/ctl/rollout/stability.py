@@ -28,7 +28,8 @@ SETTLE_AFTER_CRASH_LOOP_SECONDS = 60.0
 """The limit for a crash loop that began earlier; its device forgets it after this uptime too."""
 DEPENDENCY_GRACE_SECONDS = 30.0
 """How long a service may fail while a dependency that has only started gets ready."""
-EXIT_REASON_PREFIX, CLEAN_EXIT_REASON = "ended with exit code", "ended with exit code 0"
+EXIT_REASON_PREFIX = "ended with exit code"
+CLEAN_EXIT_REASON = "ended with exit code 0"
 
 
 class _History(Struct, kw_only=True):
@@ -64,7 +65,8 @@ class StabilityTracker(Struct, kw_only=True):
             if row.workload in services and row.revision == row.wanted == status.version
         }
         finished = self._exiting_with_zero(rows, failures)
-        units, self.is_timing = [], False
+        units = []
+        self.is_timing = False
         for unit in view.units:
             key = (unit.slot, unit.node)
             if key in finished:
@@ -105,7 +107,8 @@ class StabilityTracker(Struct, kw_only=True):
         now: float,
     ) -> RolloutReplicaView:
         history = self._history(row, is_reported=failure is not None)
-        has_restarted, history.restarts = row.restarts > history.restarts, row.restarts
+        has_restarted = row.restarts > history.restarts
+        history.restarts = row.restarts
         if has_restarted:
             history.settle_for = SETTLE_AFTER_RESTART_SECONDS
         if has_restarted or not unit.healthy:

@@ -80,7 +80,8 @@ def _approve_new_devices(
     """
     offered = []
     for device in devices:
-        seen, now = opened.store.first_seen, opened.now()
+        seen = opened.store.first_seen
+        now = opened.now()
         why = approval.bulk_approval_blocker(device, opened.ledger, seen, now)
         if why is None:
             offered.append(device)

@@ -93,7 +93,8 @@ class SecretDistributor(Struct, kw_only=True):
     def preview_secret_recipients(self, deployment: Deployment) -> SecretChanges:
         """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
-        existing, new = self._existing(changes, deployment), set()
+        existing = self._existing(changes, deployment)
+        new = set()
         for name in recipients.secret_names(deployment):
             devices = self._recipients(changes, deployment, name)
             if name in existing:
@@ -131,7 +132,8 @@ class SecretDistributor(Struct, kw_only=True):
 
     def approve_pending_devices(self) -> SecretChanges:
         """Return an approval for every unapproved device, if the user confirms."""
-        changes, newcomers = SecretChanges(), self.holders.unapproved_devices()
+        changes = SecretChanges()
+        newcomers = self.holders.unapproved_devices()
         self.holders.prompt_for_approval(newcomers)
         known = (each for each in newcomers if each.id in self.holders.admitted)
         self._approve(changes, known, "")
@@ -155,7 +157,8 @@ class SecretDistributor(Struct, kw_only=True):
 
     def _existing(self, changes: SecretChanges, deployment: Deployment) -> tuple[str, ...]:
         """Return the deployment's secrets that have a value; note the others in ``changes``."""
-        existing, ledger = [], self._opened.ledger
+        existing = []
+        ledger = self._opened.ledger
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             is_supplied = name in self.given or name in self.handed_over
@@ -185,14 +188,16 @@ class SecretDistributor(Struct, kw_only=True):
                 continue
             self.approved.add(device.id)
             version = self._opened.store.next_document_version(f"node/{device.id}")
-            now, limit = self._opened.now(), self.holders.permission_scope_to_approve(device)
+            now = self._opened.now()
+            limit = self.holders.permission_scope_to_approve(device)
             changes.documents.append(approval.build_device_approval(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
 
     def _seal(
         self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
     ) -> None:
-        signer, now = self._opened.operator_key.signer, self._opened.now()
+        signer = self._opened.operator_key.signer
+        now = self._opened.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
         count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
@@ -208,12 +213,14 @@ class SecretDistributor(Struct, kw_only=True):
                 if self.decrypt_value(name, scope).content == content:
                     return None
         version = opened.store.next_secret_version(name)
-        fleet, content = opened.context.fleet, sealed.check_secret_size(content)
+        fleet = opened.context.fleet
+        content = sealed.check_secret_size(content)
         return PlainSecret(fleet=fleet, name=name, version=version, content=content, scope=scope)
 
     def decrypt_value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, by decrypting this operator's own copy."""
-        opened, version = self._opened, self._newest_version(name, scope)
+        opened = self._opened
+        version = self._newest_version(name, scope)
         box = opened.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot decrypt secret {name}: its newest version was not encrypted for you"
@@ -243,7 +250,8 @@ def newest_version_on_devices(opened: Fleet, name: str) -> int:
 
     This includes the copies that a removed operator signed, because devices keep using them.
     """
-    verified, rejected = opened.ledger.secrets.get(name, {}), opened.store.used_versions
+    verified = opened.ledger.secrets.get(name, {})
+    rejected = opened.store.used_versions
     versions = (
         max(verified.get(device, 0), rejected.get(f"secret/{name}/{device}", 0))
         for device in opened.ledger.members

@@ -204,7 +204,8 @@ class SecretEligibility(Struct, kw_only=True):
         """Return why a new device is left out of the approval prompt, or None if it is included."""
         if device.name in self.untrusted:
             return self.untrusted[device.name]
-        opened, scope = self.opened, self.opened.local_operator.scope
+        opened = self.opened
+        scope = self.opened.local_operator.scope
         if not authority.scope_covers_device(scope, device.site, device.labels):
             return "the device is outside your permission scope, and no other operator approved it"
         seen = opened.store.first_seen

@@ -34,7 +34,8 @@ def scope_limits(opened: Fleet) -> Scope:
 
     A scope has host access if any of its operators has.
     """
-    own, name = opened.local_operator.scope, opened.requested_scope
+    own = opened.local_operator.scope
+    name = opened.requested_scope
     if name is None or name == own.name:
         return own
     problem = f"cannot hand a deployment over to {_title(name)}"
@@ -101,9 +102,11 @@ def describe(
     """Yield the warnings about a handover: who knows the secrets, and what restarts."""
     if not is_handover(opened, deployment):
         return
-    former, scope = _former_scope(opened, deployment), deployment.scope
+    former = _former_scope(opened, deployment)
+    scope = deployment.scope
     yield f"handing {deployment.name} over from {_title(former)} to {_title(scope)}"
-    names, rows = _secrets_to_move(opened, deployment), tuple(replicas)
+    names = _secrets_to_move(opened, deployment)
+    rows = tuple(replicas)
     secrets = ", ".join(f"{deployment.name}/{each}" for each in names)
     if names and scope:
         readers = trust.readers(opened.trusted_keys, scope, opened.now())
@@ -144,7 +147,8 @@ def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
 
     Unused secrets are included if this operator has them, because a rollback may need them.
     """
-    prefix, former = f"{deployment.name}/", _former_scope(opened, deployment)
+    prefix = f"{deployment.name}/"
+    former = _former_scope(opened, deployment)
 
     def newest(name: str, scope: str) -> int:
         heads = sealed.secret_versions_by_recipient(opened.ledger, prefix + name, scope)
@@ -159,7 +163,8 @@ def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
 def _current_holders(distributor: SecretDistributor, secret: str) -> set[str]:
     """Return the devices with a secret's newest value; the hub may move a replica to any."""
     heads = distributor.holders.opened.ledger.secrets[secret]
-    newest, members = sealed.newest_secret_version(heads), distributor.holders.members
+    newest = sealed.newest_secret_version(heads)
+    members = distributor.holders.members
     return {node for node, each in members.items() if heads.get(each.id, 0) >= newest}
 
 
@@ -169,7 +174,8 @@ def _reseal(
     name: str,
     devices: tuple[EnrolledDevice, ...],
 ) -> SecretChanges:
-    opened, full = distributor.holders.opened, f"{deployment.name}/{name}"
+    opened = distributor.holders.opened
+    full = f"{deployment.name}/{name}"
     content = distributor.given.get(name)
     if content is None:
         content = distributor.decrypt_value(full, _former_scope(opened, deployment)).content

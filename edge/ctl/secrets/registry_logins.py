@@ -104,7 +104,8 @@ def share_registry_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> SecretChanges:
     """Encrypt a registry's login for the devices that may need it and have no copy."""
-    opened, name = distributor.holders.opened, access.login_secret_name(registry)
+    opened = distributor.holders.opened
+    name = access.login_secret_name(registry)
     box = opened.boxes.get(name)
     if box is None or opened.local_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
@@ -116,7 +117,8 @@ def share_registry_login(
     login = _decrypt(opened, name)
     if login is None or login.is_logged_out:
         return SecretChanges()
-    data, scope = access.encode_registry_access(login), box.scope
+    data = access.encode_registry_access(login)
+    scope = box.scope
     value = PlainSecret(fleet=box.fleet, name=name, version=box.version, content=data, scope=scope)
     eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)
     return distributor.share_with_missing_recipients(value, eligible, _title(login))
@@ -129,7 +131,8 @@ def replace_registry_login(
 
     A logout also replaces the old login in this way.
     """
-    opened, name = distributor.holders.opened, access.login_secret_name(login.registry)
+    opened = distributor.holders.opened
+    name = access.login_secret_name(login.registry)
     scope = opened.local_operator.scope.name
     holding = opened.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
@@ -148,7 +151,8 @@ def replace_registry_login(
 def devices_with_login(opened: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
     heads = opened.ledger.secrets.get(access.login_secret_name(registry), {})
-    newest, members = sealed.newest_secret_version(heads), opened.ledger.members
+    newest = sealed.newest_secret_version(heads)
+    members = opened.ledger.members
     holders = (each for each, version in heads.items() if each in members and version >= newest)
     return tuple(sorted(members[each].member.name for each in holders))
 

@@ -78,12 +78,14 @@ def replicas_using(
 
 def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Iterator[str]:
     """Yield a line for each workload on what a new value does to its replicas, ``users``."""
-    users, is_staged = tuple(users), rules.is_staged(deployment)
+    users = tuple(users)
+    is_staged = rules.is_staged(deployment)
     for name, workload in rules.services_with_secrets(deployment).items():
         if not (replicas := [label(each) for each in users if each.workload == name]):
             continue
         turns = " in turn" if users[1:] else ""
-        listed, pace = join_truncated(replicas), turns if is_staged else " now"
+        listed = join_truncated(replicas)
+        pace = turns if is_staged else " now"
         if rules.recreates_container(workload) and not is_staged:
             advice = "; with a [rollout] table they restart in turn" if replicas[1:] else ""
             yield f"warning: restarting {listed} now{'' if deployment.rollout else advice}"

@@ -136,7 +136,8 @@ class Bridge(Struct, kw_only=True):
         return ""
 
     def _upload(self, node: str, present: Collection[str]) -> None:
-        prefix, blobs = bridge_jobs.part_prefix(self.order), self.order.release.blobs
+        prefix = bridge_jobs.part_prefix(self.order)
+        blobs = self.order.release.blobs
         parts = [(e, start) for e in blobs for start in range(0, e.size, PART_BYTES)]
         request = CopyVolumeRequest(deployment=DEPLOYMENT, volume=VOLUME, path="/")
         with progress_bar.show_progress(node) as report:
@@ -198,7 +199,9 @@ class Bridge(Struct, kw_only=True):
         if row is None or row.revision != self.revision:
             problem = f"{node} has not received the job {workload}; see `edgectl ps {DEPLOYMENT}`"
             raise CommandExit(ExitCode.FAILURE, problem)
-        output, errors, code = b"", b"", 1
+        output = b""
+        errors = b""
+        code = 1
         with call_client.open_call(self.fleet, node, "run", RunJobRequest(slot=row.slot)) as stream:
             while (piece := stream.take()) is not None:
                 if piece[:1] == exec_stream.EXIT:

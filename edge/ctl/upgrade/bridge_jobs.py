@@ -57,9 +57,11 @@ trap - EXIT
 
 def render_manifest(name: str, order: BridgeOrder, image: str, sites: Collection[str]) -> str:
     """Return the jobs' deployment. It selects no single device, as a label would approve it."""
-    release, root = order.release, releases.find_blob(order.release, releases.ROOT_BLOB)
+    release = order.release
+    root = releases.find_blob(order.release, releases.ROOT_BLOB)
     assert root is not None  # noqa: S101 - every system has one
-    digest, encoded = root.digest.removeprefix("sha256:"), msgspec.json.encode(order).decode()
+    digest = root.digest.removeprefix("sha256:")
+    encoded = msgspec.json.encode(order).decode()
     commands = {
         "status": [STATUS_SCRIPT],
         "install": [INSTALL_SCRIPT, "sh", part_prefix(order), digest, encoded],

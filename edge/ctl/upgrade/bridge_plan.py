@@ -33,7 +33,8 @@ def select_devices(
     """Return the devices to try, first those on the bridge's trial, and why others must wait."""
     if unknown := sorted({*names} - {each.name for each in nodes}):
         raise not_found(f"cannot find a device {unknown[0]!r}; see `edgectl get nodes`")
-    selected, left_out = [], []
+    selected = []
+    left_out = []
     for node in sorted(nodes, key=lambda each: (each.upgrade is None, each.name)):
         is_done = node.upgrade and (node.upgrade.target or not bridge.is_on_trial(node))
         if is_done or (names and node.name not in names):

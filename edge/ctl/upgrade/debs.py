@@ -19,7 +19,8 @@ from edge.errors import ConfigError
 from edge.image.package.debian import FORMAT_FIELD, NODE_PACKAGE, SCHEMA_FIELD
 from edge.upgrades.releases import PACKAGE_BLOB, PACKAGE_SYSTEM
 
-AR_MAGIC, AR_HEADER_BYTES = b"!<arch>\n", 60
+AR_MAGIC = b"!<arch>\n"
+AR_HEADER_BYTES = 60
 UPDATER_MODULE = "/site-packages/node/upgrade/main.py"
 DECOMPRESSORS: Mapping[str, Callable[[bytes], bytes]] = {
     "": bytes,
@@ -77,8 +78,10 @@ def _extract_tar(archive: bytes, name: str) -> bytes:
     """Return the decompressed member ``NAME.tar`` of an ar archive."""
     offset = len(AR_MAGIC)
     while archive.startswith(AR_MAGIC) and offset < len(archive):
-        header, start = archive[offset : offset + AR_HEADER_BYTES], offset + AR_HEADER_BYTES
-        member, size = header[:16].decode().rstrip(" /"), int(header[48:58])
+        header = archive[offset : offset + AR_HEADER_BYTES]
+        start = offset + AR_HEADER_BYTES
+        member = header[:16].decode().rstrip(" /")
+        size = int(header[48:58])
         if not 0 <= size <= len(archive) - start:
             raise ValueError(f"{member} is truncated")
         if member.startswith(f"{name}.tar"):

@@ -38,7 +38,8 @@ def add_to_cache(local: LocalRelease) -> None:
     """Copy a package's release into the cache. Images are cached when they are built."""
     if local.release.system != PACKAGE_SYSTEM:
         return
-    cache, index = contexts.home_folder() / CACHE_FOLDER, release_index(local.release)
+    cache = contexts.home_folder() / CACHE_FOLDER
+    index = release_index(local.release)
     for blob in local.release.blobs:
         if (path := local.files[blob.name]).parent != cache:
             with suppress(OSError), path.open("rb") as file:
@@ -97,7 +98,9 @@ def upload_bases(hub: BlobClient, running: Iterable[str]) -> None:
 
 def upload(hub: BlobClient, local: LocalRelease, base: LocalRelease | None) -> None:
     """Upload the blobs that the hub lacks, as deltas against ``base`` if the hub has that."""
-    release, index, sent = local.release, release_index(local.release), 0
+    release = local.release
+    index = release_index(local.release)
+    sent = 0
     if hub.query(images=[index.image_id], verify=True).images:
         return
     label = f"{release.system} {release.version} ({release.architecture})"
@@ -108,7 +111,8 @@ def upload(hub: BlobClient, local: LocalRelease, base: LocalRelease | None) -> N
             report = stack.enter_context(progress_bar.show_progress(label))
             file = stack.enter_context(local.files[blob.name].open("rb"))
             bases = {k: v for k, v in _open_bases(stack, base, blob.name).items() if k in stored}
-            step, size = f"uploading {blob.name}", max(blob.size, 1)
+            step = f"uploading {blob.name}"
+            size = max(blob.size, 1)
             sent += hub.upload_blob(blob.digest, file, bases, lambda n: report(step, n / size))  # noqa: B023
     hub.upload_index(index)
     terminal.print_message(f"{label}: {format_size(sent)} uploaded")

@@ -85,7 +85,8 @@ class UpgradeSession:
 
     def preview(self, upgrade: Upgrade, local: Sequence[LocalRelease]) -> UpgradePlan:
         """Return what an upgrade from `draft` would do."""
-        fleet, is_changed = self.fleet, bool(upgrade.target) and upgrade is not self.before
+        fleet = self.fleet
+        is_changed = bool(upgrade.target) and upgrade is not self.before
         plans = tuple(self._plan_release(each, local) for each in upgrade.releases)
         changing = {name for each in plans for name in each.devices}
         rebooting = {name for each in plans if each.reboots for name in each.devices}
@@ -120,7 +121,8 @@ class UpgradeSession:
         """Upload what the hub lacks of an upgrade's releases, and of their delta bases."""
         with closing(self.fleet.hub.new_blob_client()) as hub:
             for release in upgrade.releases:
-                running, found = self._running_releases(release), _find(release, local)
+                running = self._running_releases(release)
+                found = _find(release, local)
                 release_store.upload_bases(hub, running)
                 try:
                     if found:
@@ -142,7 +144,8 @@ class UpgradeSession:
         return [key for key, _ in counts.most_common()]
 
     def _plan_release(self, release: Release, local: Sequence[LocalRelease]) -> ReleasePlan:
-        devices, found = plan.devices_to_change(release, self.nodes), _find(release, local)
+        devices = plan.devices_to_change(release, self.nodes)
+        found = _find(release, local)
         size = sum(each.size for each in release.blobs) if devices else 0
         running = self._running_releases(release)
         base = _first_cached(running[:1])

@@ -64,7 +64,8 @@ def _download_own_packages(fleet: Fleet, kinds: Collection[Kind], work: Path) ->
     if sums is None:
         problem = "this edgectl was not installed from a Debian package, so it has no edge-node"
         raise ConfigError(f"cannot upgrade: {problem}; {PACKAGE_ADVICE}")
-    known, paths = join_command.parse_checksums(sums.decode(errors="replace")), []
+    known = join_command.parse_checksums(sums.decode(errors="replace"))
+    paths = []
     for name, digest in (v for k, v in known.items() if (PACKAGE_SYSTEM, k) in kinds):
         if name not in fleet.hub.list_device_packages():
             advice = f"upgrade the hub to this edgectl's release first, or {PACKAGE_ADVICE}"

@@ -60,7 +60,8 @@ def resolve_waves(
     A count takes that many devices of each group. A later wave that adds no device is dropped.
     """
     waves: list[Wave] = []
-    named, share = set[str](), 0
+    named = set[str]()
+    share = 0
     for index, wave in enumerate(draft.waves):
         chosen = {e.name for group in groups for e in _canaries_first(group)[: wave.count]}
         if wave.label:
@@ -72,7 +73,8 @@ def resolve_waves(
                 raise ManifestError(problem, path=path, file=file, line=wave.line)
             chosen &= {each.name for group in groups for each in group}
         new = {name for name in chosen - named if lot(WAVE_SEED, name) >= share}
-        named, share = named | new, wave.share or share
+        named = named | new
+        share = wave.share or share
         if new or wave.share or (not index and any(groups)):
             waves.append(Wave(nodes=tuple(sorted(new)), share=share))
     return add_canaries(replace(draft.template, waves=tuple(waves)), groups)
@@ -80,7 +82,8 @@ def resolve_waves(
 
 def add_canaries(settings: Rollout, groups: Sequence[Sequence[NodeRow]]) -> Rollout:
     """Put a device of each group into the first wave, because later ones need its report."""
-    first, named = settings.waves[0], set(settings.waves[0].nodes)
+    first = settings.waves[0]
+    named = set(settings.waves[0].nodes)
     for group in filter(None, groups):
         online = [each for each in group if each.reporting] or group
         if not any(e.name in named or lot(WAVE_SEED, e.name) < first.share for e in online):

@@ -84,7 +84,8 @@ def find_update_points(
 
 def since_healthy_revision(points: UpdatePoints, rolled_back: Sequence[ReplicaRow]) -> UpdatePoints:
     """Prefer the last point if a revision from within the series works on the present data."""
-    first, last = points.first, points.last
+    first = points.first
+    last = points.last
     is_working = bool(rolled_back) and all(
         row.healthy and not row.restarts and first.revision <= row.revision == last.revision - 1
         for row in rolled_back
@@ -96,7 +97,8 @@ def since_healthy_revision(points: UpdatePoints, rolled_back: Sequence[ReplicaRo
 
 def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator[str]:
     """Yield the command that undoes the writes since ``revision`` or its failed predecessors."""
-    first, last = points.first, points.last
+    first = points.first
+    last = points.last
     if first.dropped:
         yield f"the restore point of {first.name} {first.reason} was dropped: {first.dropped}"
     elif last.revision < revision:  # that update may have succeeded, days ago

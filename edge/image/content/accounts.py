@@ -28,7 +28,8 @@ BASE_GROUPS = {
     "messagebus": 107,
     "systemd-journal": 999,
 }
-ID_COLUMN, PRIMARY_GROUP_COLUMN = 2, 3
+ID_COLUMN = 2
+PRIMARY_GROUP_COLUMN = 3
 UID_FIELD, GID_FIELD, CHECKSUM_FIELD = slice(108, 116), slice(116, 124), slice(148, 156)
 """Fields of a tar header."""
 
@@ -63,10 +64,12 @@ def stabilise_ids(root_tar: Path) -> None:
     """
     with tarfile.open(root_tar) as archive:
         members = {each.name: each for each in archive}
-    passwd, group = members["./etc/passwd"], members["./etc/group"]
+    passwd = members["./etc/passwd"]
+    group = members["./etc/group"]
     with root_tar.open("r+b") as file:
         users, groups = (_read(file, e.offset_data, e.size).decode() for e in (passwd, group))
-        uids, gids = assign_ids(users, BASE_USERS), assign_ids(groups, BASE_GROUPS)
+        uids = assign_ids(users, BASE_USERS)
+        gids = assign_ids(groups, BASE_GROUPS)
         users = renumber(renumber(users, ID_COLUMN, uids), PRIMARY_GROUP_COLUMN, gids)
         _write(file, passwd.offset_data, users.encode())
         _write(file, group.offset_data, renumber(groups, ID_COLUMN, gids).encode())

@@ -152,7 +152,8 @@ def _quoted(path: Path) -> str:
 
 def _compress_root(spec: ImageRecipe, folder: Path, report: ProgressCallback) -> None:
     report("compressing the root file system", PROGRESS_AFTER_INSTALL)
-    parts, tar = image_parts(spec, folder / OUTPUT_DIR), folder / "root.tar"
+    parts = image_parts(spec, folder / OUTPUT_DIR)
+    tar = folder / "root.tar"
     extra = {"SOURCE_DATE_EPOCH": str(parts.epoch)}
     tools.run_command(*TAR2SQFS_COMMAND, parts.root, data=tar, env=extra)
     tar.unlink()

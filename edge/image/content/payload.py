@@ -30,7 +30,8 @@ def create_rootfs_overlay(system: System, folder: Path) -> None:
     Raises:
         ImageError: Tutti's wheel cannot be built, or a dependency has no wheel.
     """
-    recipe, options = system.recipe, system.options
+    recipe = system.recipe
+    options = system.options
     source = tutti_source_dir(recipe.common)
     copy_system_files(source, recipe.common, folder)
     lock = recipe.common / "requirements.lock"

@@ -37,7 +37,8 @@ def assemble_image(
     with parts.root.open("rb") as root:
         if root.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
             raise ImageError(f"cannot use {parts.root}: it is not a squashfs file system")
-    digest, size = tools.sha256_file(parts.root), parts.root.stat().st_size
+    digest = tools.sha256_file(parts.root)
+    size = parts.root.stat().st_size
     boot_partitions = PARTITION_NAMES.values() if parts.boot == "tryboot" else ()
     table = gpt.build_partition_table(parts.architecture, size, digest, boot_partitions)
     with image.open("xb") as file:

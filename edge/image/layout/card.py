@@ -12,7 +12,9 @@ from edge.documents import Voucher
 from edge.errors import ConfigError
 from edge.networkfile import NetworkFile
 
-JOIN_FILE, NETWORK_FILE, README_FILE = "join.toml", "network.toml", "README.txt"
+JOIN_FILE = "join.toml"
+NETWORK_FILE = "network.toml"
+README_FILE = "README.txt"
 NETWORK_FILE_TEMPLATE = """\
 # Network settings. If this file is empty, the device uses DHCP. It is read at every
 # boot. Uncomment the lines you need:

@@ -49,7 +49,8 @@ class FatVolume:
 
 def fat_volume_in_partition(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the FAT file system in a partition of a disk image."""
-    start, size = partition.start, partition.size
+    start = partition.start
+    size = partition.size
     return FatVolume(image=image, start=start, size=size, label=partition.name, epoch=epoch)
 
 

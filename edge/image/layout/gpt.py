@@ -28,8 +28,10 @@ CONFIG_PARTITION_SIZE = 64 * MIB
 MIN_ROOT_PARTITION_SIZE = 384 * MIB
 """Minimum size of a root partition: 2.5 times today's content, to fit future versions."""
 ROOT_PARTITION_SIZE_MULTIPLE = 64 * MIB
-ESP_NAME, CONFIG_PARTITION_NAME = "TUTTI-ESP", "TUTTI"
-ROOT_A_PARTITION_NAME, ROOT_B_PARTITION_NAME = "tutti-root-a", "tutti-root-b"
+ESP_NAME = "TUTTI-ESP"
+CONFIG_PARTITION_NAME = "TUTTI"
+ROOT_A_PARTITION_NAME = "tutti-root-a"
+ROOT_B_PARTITION_NAME = "tutti-root-b"
 ESP_TYPE_GUID = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
 BASIC_DATA_TYPE_GUID = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
 """The GPT partition type "basic data", which every operating system shows as a drive."""
@@ -67,7 +69,8 @@ def build_partition_table(
     architecture: str, root_bytes: int, digest: str, boot_partitions: Iterable[str] = ()
 ) -> PartitionTable:
     """Return the partition table for a root file system of this size and SHA-256."""
-    kind, slot = ROOT_TYPE_GUIDS[architecture], root_partition_size(root_bytes)
+    kind = ROOT_TYPE_GUIDS[architecture]
+    slot = root_partition_size(root_bytes)
     layout = (
         (ESP_NAME, ESP_TYPE_GUID, ESP_SIZE),
         *((name, ESP_TYPE_GUID, ESP_SIZE) for name in boot_partitions),
@@ -75,7 +78,8 @@ def build_partition_table(
         (ROOT_A_PARTITION_NAME, kind, slot),
         (ROOT_B_PARTITION_NAME, kind, slot),
     )
-    partitions, start = [], FIRST_PARTITION_OFFSET
+    partitions = []
+    start = FIRST_PARTITION_OFFSET
     for name, type_guid, size in layout:
         guid = derive_guid(digest, name)
         partitions.append(Partition(name=name, kind=type_guid, start=start, size=size, guid=guid))

@@ -16,7 +16,9 @@ BOOT_BLOB_FILE = "boot.img"
 """The ``boot`` blob, next to the root file system."""
 PLACEHOLDER = b"tutti: the kernel command line goes here".ljust(tryboot.CMDLINE_BYTES)
 TRIAL_PARAMETER_BYTES = 32
-MBR_ENTRIES_OFFSET, MBR_FAT32, MBR_PROTECTIVE = 446, 0x0C, 0xEE
+MBR_ENTRIES_OFFSET = 446
+MBR_FAT32 = 0x0C
+MBR_PROTECTIVE = 0xEE
 
 
 def write_boot_blob(parts: ImageParts) -> None:

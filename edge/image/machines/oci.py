@@ -53,11 +53,13 @@ def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
         with open_layer_for_writing(path) as file, tarfile.open(fileobj=file, mode="w") as tar:
             for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
                 entry = tarfile.TarInfo(str(folder))
-                entry.type, entry.mode = tarfile.DIRTYPE, LAYER_FILE_MODE
+                entry.type = tarfile.DIRTYPE
+                entry.mode = LAYER_FILE_MODE
                 tar.addfile(entry)
             for name, source in sorted(files.items()):
                 entry = tarfile.TarInfo(name)
-                entry.size, entry.mode = source.stat().st_size, LAYER_FILE_MODE
+                entry.size = source.stat().st_size
+                entry.mode = LAYER_FILE_MODE
                 with source.open("rb") as read:
                     tar.addfile(entry, read)
         return read_layer(path)

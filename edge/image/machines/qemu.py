@@ -22,7 +22,8 @@ PACKAGE_DOWNLOAD_TIMEOUT = 3600.0  # seconds, for 60 MB
 ELF_MAGIC = b"\x7fELF\x02\x01"
 ELF_HEADER = struct.Struct("<40xQ12xH")  # offset and number of sections
 ELF_SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, string table
-SHT_DYNAMIC, DT_NEEDED = 6, 1
+SHT_DYNAMIC = 6
+DT_NEEDED = 1
 
 
 class QemuArchitectureSpec(Struct, frozen=True, kw_only=True):

@@ -60,7 +60,8 @@ def current_delay(lab: LabLayout, machine: LabMachine) -> tuple[float, float] | 
 
 
 def _splice(lab: LabLayout, machine: LabMachine) -> None:
-    port, state = machine.port, _link_state(lab, machine)
+    port = machine.port
+    state = _link_state(lab, machine)
     raw, proxy_end = _interfaces(machine)
     switch.run_ip_batch(
         # Before Linux 6.2, an interface must be down to be renamed.

@@ -35,7 +35,8 @@ class DelayProxy:
 
     def __init__(self, names: tuple[str, str], least: float, most: float) -> None:
         self._names = names
-        self._least, self._most = least, most
+        self._least = least
+        self._most = most
         first, second = (_open(name) for name in names)
         self._opposite = {first: second, second: first}
         self._queue: list[DelayedFrame] = []

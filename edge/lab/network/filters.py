@@ -123,7 +123,8 @@ def _drop(
 
 def _ruleset_lines(lab: LabLayout) -> list[tuple[str, str]]:
     """Return each line of the switch's ruleset with the name of its table."""
-    lines, table = [], ""
+    lines = []
+    table = ""
     for line in _nft_output(lab, "list", "ruleset").splitlines():
         if line.startswith("table "):
             table = line.split()[2]

@@ -42,7 +42,8 @@ def build_vm_switch_port(lab: LabLayout, number: int) -> VmSwitchPort:
     if not 1 <= number <= MAX_VMS:
         raise LabError(f"cannot attach VM {number}: VM numbers range from 1 to {MAX_VMS}")
     address = lab.subnet[FIRST_VM_IP_OCTET + number - 1]
-    mac, namespace = mac_address(address), NETNS_DIR / lab.switch_namespace
+    mac = mac_address(address)
+    namespace = NETNS_DIR / lab.switch_namespace
     return VmSwitchPort(tap=f"g{number}", mac=mac, address=str(address), namespace=namespace)
 
 

@@ -25,7 +25,8 @@ def start(lab: LabLayout) -> None:
         return
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
-    argv, environ = (REGISTRY_PROGRAM, "serve", str(config)), {"HOME": str(lab.registry_folder)}
+    argv = (REGISTRY_PROGRAM, "serve", str(config))
+    environ = {"HOME": str(lab.registry_folder)}
     process = processes.start_detached(argv, environ=environ, log=_log(lab))
     processes.save_process_record(_record(lab), process)
 

@@ -22,7 +22,8 @@ from edge.lab import programs
 from hub.broker.mosquitto_config import KEY_FILE
 from hub.broker.products import ejabberd
 
-MQTT_PORT, PEER_PORT = 8883, 5210
+MQTT_PORT = 8883
+PEER_PORT = 5210
 LIB_DIR = Path("/usr/lib")
 ERLANG_LOW_RESOURCE_ARGS = (
     *("+S", "1", "+SDcpu", "1", "+SDio", "2", "+Q", "65536"),
@@ -142,7 +143,8 @@ def _erl_args(member: ClusterMember, folder: Path) -> tuple[str, ...]:
 
 def _find_installation() -> tuple[str, Path]:
     """Return the path of erl and the library folder that contains ejabberd."""
-    erl, matches = (programs.find_program("erl"), sorted(LIB_DIR.glob("*/ejabberd-*/ebin")))
+    erl = programs.find_program("erl")
+    matches = sorted(LIB_DIR.glob("*/ejabberd-*/ebin"))
     if erl is None or not matches:
         install = "apt-get install --no-install-recommends ejabberd"
         raise LabError(f"cannot start a broker cluster: ejabberd is missing; run {install}")

@@ -12,9 +12,12 @@ from edge import files
 from edge.errors import LabError
 from edge.lab import programs
 
-PORT, USER, ADMINISTRATOR = 5432, "tutti", "postgres"
+PORT = 5432
+USER = "tutti"
+ADMINISTRATOR = "postgres"
 INSTALL_DIR = Path("/usr/lib/postgresql")
-DATA_DIR, PASSWORD_FILE = "data", "password"
+DATA_DIR = "data"
+PASSWORD_FILE = "password"  # noqa: S105
 INIT_TIMEOUT = 120.0  # seconds; it takes about one on an idle machine
 UNSHARE_COMMAND_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", "--ipc")
 """Command prefix that makes root appear as an unprivileged user, through a user namespace.

@@ -265,7 +265,8 @@ class SimDaemon:
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=context.spec.id)
         context.disk.load(ledger)
         machine = context.spec
-        sign, seal = machine.signing_key, machine.secret_decryption_key
+        sign = machine.signing_key
+        seal = machine.secret_decryption_key
         identity = Identity(sign=sign, seal=seal, public=machine.keys, tls=b"", mesh=b"")
         device = Device(identity=identity, store=context.disk, ledger=ledger, clock=context.wall)
         return Agent(

@@ -65,7 +65,8 @@ class SimDisk(StateStore):
         The hub would otherwise see the same boot number twice, and raise an alert that only an
         operator can clear.
         """
-        boots, self.content = self.content.boots, deepcopy(old)
+        boots = self.content.boots
+        self.content = deepcopy(old)
         self.content.boots = boots
 
     def write_unsynced(self, name: str, data: bytes) -> None:
@@ -96,7 +97,9 @@ class SimDisk(StateStore):
 
     def load(self, ledger: Ledger) -> None:
         """Verify all stored documents, and add the valid ones to the device's in-memory state."""
-        self.damaged, self.repaired, self.missing = [], [], set()
+        self.damaged = []
+        self.repaired = []
+        self.missing = set()
         self.new_secrets = set()
         stored = self.content.envelopes
         for name in sorted(stored, key=lambda each: (_rank(stored[each][0]), each)):

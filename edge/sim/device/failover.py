@@ -120,7 +120,8 @@ class SimFailoverLoop(FailoverLoop):
         raise RuntimeFailure(f"cannot start {slot}: the pre-start check would block the simulation")
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
-        here, now = self.agent.observed, self.clock() + self.booted_at
+        here = self.agent.observed
+        now = self.clock() + self.booted_at
         runs = [e for e in self.containers.running.values() if e.slot == slot]
         return LocalReplicaState(
             is_running=bool(runs) or slot in here.busy,

@@ -107,7 +107,8 @@ class SimMesh:
         self.deferred = self.deferred or []
 
     def run_deferred_membership_calls(self) -> None:
-        waiting, self.deferred = self.deferred or [], None
+        waiting = self.deferred or []
+        self.deferred = None
         for each in waiting:
             self._perform(each)
 
@@ -132,7 +133,8 @@ class SimMesh:
 
     def perform_gossip_actions(self, effects: list[MeshIoAction]) -> None:
         """Perform the actions, such as sends, that the gossip state machine returned."""
-        callbacks, is_changed = self.callbacks, False
+        callbacks = self.callbacks
+        is_changed = False
         for effect in effects:
             if isinstance(effect, SendDatagram):
                 callbacks.send(effect.datagram, effect.address)

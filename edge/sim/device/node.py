@@ -88,7 +88,8 @@ class SimDevice:
 
     def __post_init__(self) -> None:
         """Create the device, enrolled and powered off."""
-        name, shared = self.spec.name, self.environment
+        name = self.spec.name
+        shared = self.environment
         self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
         self.containers = SimRuntime(
@@ -191,7 +192,8 @@ class SimDevice:
         """Suspend the whole machine."""
         if self.is_on and not self.is_asleep:
             self.log("suspend", "suspends")
-            self.is_asleep, self.wakes_at = True, until
+            self.is_asleep = True
+            self.wakes_at = until
             self.containers.sleep()
             self.freeze_daemon(until)
 

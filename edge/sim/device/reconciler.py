@@ -47,7 +47,8 @@ class SimReconciler:
 
     def reconcile(self) -> float:
         """Start the container actions that are due; return when to reconcile next."""
-        agent, now = self.agent, self.site.clock()
+        agent = self.agent
+        now = self.site.clock()
         agent.apply_due_updates()
         agent.rollouts.remove_expired_old_replicas(now)
         inventory = self._inventory()
@@ -66,7 +67,8 @@ class SimReconciler:
         plan = planner.plan_container_actions(
             replicas, observed, self._history, self.runtime.host, now
         )
-        self._history, self.statuses = plan.history, plan.statuses
+        self._history = plan.history
+        self.statuses = plan.statuses
         failing = self._check_rollouts(plan, now)
         for chain in plan.chains:
             if chain.key not in failing:  # do not repair a revision that has failed
@@ -163,7 +165,8 @@ class SimReconciler:
             note := self.runs.attempt_record_for_quorum(action.slot)
         ):
             return True
-        now, leasing = self.site.clock(), self.site.failover.leasing
+        now = self.site.clock()
+        leasing = self.site.failover.leasing
         deadline = self._vote_deadlines.get(note)
         if deadline is None:
             self._vote_deadlines[note] = now + WAIT_TIMEOUT

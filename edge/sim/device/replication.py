@@ -169,7 +169,8 @@ class SimDriver:
 
     def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""
-        receiver, offer = transfer.receiver, transfer.order.offer
+        receiver = transfer.receiver
+        offer = transfer.order.offer
         accepted = transfer.accepted or offer
         remote_unit = accepted.snapshot.unit
         is_connected = self.is_alive() and self.context.connect(transfer.order.peer) is receiver

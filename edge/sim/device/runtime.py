@@ -130,7 +130,8 @@ class SimRuntime:
                 self._later(self.rng.uniform(*IMAGE_PULL_SECONDS), fetch, done)
                 return
             case actions.Start():
-                container, now = self._require(action.container), self.kernel.now
+                container = self._require(action.container)
+                now = self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, now)
                 self._later(self.rng.uniform(*CONTAINER_START_SECONDS), begin, done)
@@ -238,7 +239,8 @@ class SimRuntime:
             return
         for run in self.running.values():
             run.sleeps.append((self.slept_at, self.kernel.now))
-        self.slept_at, self.woke_at = None, self.kernel.now
+        self.slept_at = None
+        self.woke_at = self.kernel.now
 
     def _stop_duration(self, *, at_once: bool) -> float:
         if at_once:
@@ -361,6 +363,7 @@ class SimRuntime:
         return end
 
     def _log(self, kind: str, run: ContainerRun, text: str) -> None:
-        now, node = self.kernel.now, self.host.node
+        now = self.kernel.now
+        node = self.host.node
         entry = TraceEntry(at=now, kind=kind, node=node, slot=run.slot, term=run.term, text=text)
         self.trace.add(entry)

@@ -97,7 +97,8 @@ def _changes(spans: Iterable[TimeSpan]) -> list[tuple[float, int]]:
 
 def _gaps(runs: Iterable[ContainerRun], since: float, now: float) -> Iterator[TimeSpan]:
     changes = _changes(span for each in runs for span in _awake(each, each.ready_at, now))
-    count, empty_since = 0, since
+    count = 0
+    empty_since = since
     for at, step in [*changes, (now, 0)]:
         if count == 0 and at > max(since, empty_since):
             yield max(since, empty_since), at
@@ -108,11 +109,14 @@ def _gaps(runs: Iterable[ContainerRun], since: float, now: float) -> Iterator[Ti
 
 def _duplicate_seconds(runs: Iterable[ContainerRun], since: float, now: float) -> float:
     changes = _changes(span for each in runs for span in _awake(each, each.began_at, now))
-    count, last, total = 0, since, 0.0
+    count = 0
+    last = since
+    total = 0.0
     for at, step in changes:
         if count > 1:
             total += max(0.0, at - max(last, since))
-        count, last = count + step, at
+        count = count + step
+        last = at
     return total
 
 

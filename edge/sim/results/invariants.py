@@ -137,7 +137,8 @@ def find_jobs_run_out_of_order(
         workload = _workload(each, signed)
         if each.attempt is None or workload is None:
             continue
-        deployment, run = deployment_of(each.slot), each.attempt.run
+        deployment = deployment_of(each.slot)
+        run = each.attempt.run
         jobs = (e.name for e in signed[deployment, each.version].workloads if e.run)
         for need in dependencies.job_dependencies(workload, jobs):
             before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
@@ -175,7 +176,8 @@ def find_colocation_violations(
 def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain | None:
     for a in _spans(one, now):
         for b in _spans(other, now):
-            at, end = max(a[0], b[0]), min(a[1], b[1])
+            at = max(a[0], b[0])
+            end = min(a[1], b[1])
             is_fenced = (a[2] and one.term < other.term) or (b[2] and other.term < one.term)
             if end > at and not is_fenced:
                 return SplitBrain(slot=one.slot, first=one, second=other, at=at, seconds=end - at)
@@ -189,7 +191,8 @@ def _spans(run: ContainerRun, now: float) -> Iterator[RunningPeriod]:
     woke: float | None = None
     for slept_at, woke_at in [*run.sleeps, (end, end)]:
         yield from _awake(begin, min(slept_at, end), woke)
-        begin, woke = woke_at, woke_at
+        begin = woke_at
+        woke = woke_at
 
 
 def _awake(begin: float, end: float, woke: float | None) -> Iterator[RunningPeriod]:

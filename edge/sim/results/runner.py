@@ -73,7 +73,8 @@ def _replicas_awaiting_operator(simulation: Simulation) -> set[str]:
 
 def check_invariants(simulation: Simulation) -> list[str]:
     """Return a message for each violated invariant."""
-    runs, signed = simulation.container_runs, simulation.monitor.signed
+    runs = simulation.container_runs
+    signed = simulation.monitor.signed
     sites = {name: node.spec.site for name, node in simulation.nodes.items()}
     problems = [str(each) for each in invariants.find_split_brain(runs, simulation.kernel.now)]
     problems += invariants.find_unauthorised_runs(runs, signed, sites)

@@ -153,7 +153,8 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
     at = rng.uniform(WARM_UP_SECONDS, config.faults_end_at - 1)
     duration = rng.choice([rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)])
     until = min(at + duration, config.faults_end_at)
-    at, until = round(at, 3), round(until, 3)
+    at = round(at, 3)
+    until = round(until, 3)
     weights = config.weights or DEFAULT_FAULT_WEIGHTS
     (kind,) = rng.choices(list(weights), list(weights.values()))
     if kind in _ON_NODE:
@@ -220,7 +221,8 @@ def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...]
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:
     """Yield random faults that each add or remove one of a site's quorum members."""
     for _ in range(rng.choice([0, 0, 1, 2, 3])):
-        at, name = (rng.uniform(WARM_UP_SECONDS, config.faults_end_at), rng.choice(config.nodes))
+        at = rng.uniform(WARM_UP_SECONDS, config.faults_end_at)
+        name = rng.choice(config.nodes)
         text = f"toggle voter {name}"
         yield SimFault(kind="voters", at=round(at, 3), names=(name,), text=text)
 
@@ -230,7 +232,8 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
     if not sign or not subject:
         raise ConfigError(f"cannot read {text!r} as a fault: write TARGET@TIME, such as n2@10s")
     begin, sign, end = when.partition("-")
-    at, until = parse_duration(begin), parse_duration(end) if sign else None
+    at = parse_duration(begin)
+    until = parse_duration(end) if sign else None
     if until is not None and until <= at:
         raise ConfigError(f"cannot read {text!r}: the fault ends before it begins")
     return subject, at, until

@@ -103,7 +103,8 @@ class AlertNotifier(Struct, kw_only=True):
 
     def reload_receivers(self) -> None:
         """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
-        path, before = self.folder / receivers.ALERTS_CONFIG_FILE, self.receivers
+        path = self.folder / receivers.ALERTS_CONFIG_FILE
+        before = self.receivers
         try:
             content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
             if content == self.content and not self.problem:
@@ -164,7 +165,8 @@ class AlertNotifier(Struct, kw_only=True):
 
     async def _send_ahead(self, name: str) -> bool:
         """Send the notifications behind one that keeps failing; return whether any is finished."""
-        failures, has_advanced = 0, False
+        failures = 0
+        has_advanced = False
         for later in outbox.notifications_to_send_ahead(self.queue, name, self.writer.clock()):
             error = await self._attempt(name, later)
             if not isinstance(error, Unreachable):
@@ -199,7 +201,8 @@ class AlertNotifier(Struct, kw_only=True):
     async def _attempt(self, name: str, notification: Notification) -> EdgeError | None:
         """Send a notification once, and return the error."""
         try:
-            fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
+            fleet = self.writer.state.ledger.fleet
+            now = self.writer.clock()
             await asyncio.to_thread(send_alert, self.receivers[name], notification, fleet, now)
         except RejectedError as error:
             if notification.number:  # a resend would repeat the event every minute

@@ -52,7 +52,8 @@ def webhook_headers(
 
 def build_email(notification: Notification, fleet: str, receiver: Email) -> EmailMessage:
     """Build an alert's email; later emails about an alert are replies to the first."""
-    row, message = notification.row, EmailMessage()
+    row = notification.row
+    message = EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
     is_over = notification.began_or_ended == "ended"
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"

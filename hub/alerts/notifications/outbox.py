@@ -93,7 +93,8 @@ def set_error(outbox: Outbox, receiver: str, error: str) -> Outbox:
 
 def waiting_notifications(outbox: Outbox, receiver: str, now: float) -> list[Notification]:
     """Return the notifications that a receiver has yet to get, oldest first."""
-    after, ahead = outbox.told.get(receiver, outbox.number), outbox.ahead.get(receiver, ())
+    after = outbox.told.get(receiver, outbox.number)
+    ahead = outbox.ahead.get(receiver, ())
     return [
         each
         for each in outbox.notices

@@ -37,8 +37,11 @@ PERMANENT_STATUSES = frozenset(range(400, 500)) - {
     HTTPStatus.REQUEST_TIMEOUT,
     HTTPStatus.TOO_MANY_REQUESTS,
 }
-SMTP_AUTHENTICATED, SMTP_CONTINUE, SMTP_PERMANENT_MIN = 235, 334, 500
-ERROR_BODY_MAX_BYTES, ERROR_TEXT_MAX_CHARS = 4096, 200
+SMTP_AUTHENTICATED = 235
+SMTP_CONTINUE = 334
+SMTP_PERMANENT_MIN = 500
+ERROR_BODY_MAX_BYTES = 4096
+ERROR_TEXT_MAX_CHARS = 200
 CREDENTIAL_MIN_CHARS = 8
 """Shorter parts of a URL or header are not hidden in errors; they would match ordinary words."""
 
@@ -140,7 +143,8 @@ def send_email(receiver: Email, message: EmailMessage) -> None:
     Unless TLS is turned off, a server without it receives neither credentials nor the message.
     """
     parts, port = receivers.split_url(receiver.server)
-    host, context = parts.hostname or "", _tls_context(receiver.ca_file)
+    host = parts.hostname or ""
+    context = _tls_context(receiver.ca_file)
     is_secure = parts.scheme == "smtps"
     with _errors(host):
         connect = partial(smtplib.SMTP_SSL, context=context) if is_secure else smtplib.SMTP
@@ -177,9 +181,11 @@ def _log_in(server: smtplib.SMTP, user: str, password: str) -> None:
         server.login(user, password)
         return
     if "PLAIN" in server.esmtp_features.get("auth", "").upper().split():
-        method, answers = "PLAIN", [f"\0{user}\0{password}"]
+        method = "PLAIN"
+        answers = [f"\0{user}\0{password}"]
     else:
-        method, answers = "LOGIN", [user, password]
+        method = "LOGIN"
+        answers = [user, password]
     code, reply = server.docmd("AUTH", method)
     while code == SMTP_CONTINUE and answers:
         code, reply = server.docmd(base64.b64encode(answers.pop(0).encode()).decode())

@@ -25,7 +25,8 @@ SLACK_HOSTS = frozenset({"hooks.slack.com", "hooks.slack-gov.com"})
 DISCORD_HOST = re.compile(r"((ptb|canary)\.)?discord(app)?\.com")
 DISCORD_PATH = re.compile(r"/api(/v\d+)?/webhooks/\d+/[^/]+(?P<slack>/slack)?")
 DISCORD_SUPPRESS_EMBEDS = 1 << 2
-ALERTMANAGER_PORT, ALERTMANAGER_PATH = 9093, "/api/v2/alerts"
+ALERTMANAGER_PORT = 9093
+ALERTMANAGER_PATH = "/api/v2/alerts"
 ALERTMANAGER_EXPIRY = HOUR
 """Seconds until Alertmanager resolves an alert that is not sent again; outlasts a hub reboot."""
 CRITICAL_KINDS = frozenset(
@@ -50,7 +51,8 @@ def detect_format(webhook: Webhook) -> WebhookFormat:
     if webhook.format:
         return webhook.format
     parts = urlsplit(webhook.url)
-    host, path = parts.hostname or "", parts.path.rstrip("/")
+    host = parts.hostname or ""
+    path = parts.path.rstrip("/")
     if host in SLACK_HOSTS and path.startswith("/services/"):
         return "slack"
     if DISCORD_HOST.fullmatch(host) and (match := DISCORD_PATH.fullmatch(path)):
@@ -66,8 +68,10 @@ def build_request(
     webhook: Webhook, notification: Notification, fleet: str, now: float
 ) -> WebhookRequest:
     """Return the request that sends one notification."""
-    row, parts = notification.row, urlsplit(webhook.url)
-    path, query = parts.path or "/", parts.query
+    row = notification.row
+    parts = urlsplit(webhook.url)
+    path = parts.path or "/"
+    query = parts.query
     title = f"{'Resolved' if row.ended_at else 'Alert'} in {fleet}: {row.kind}"
     headers = {"User-Agent": f"Tutti/{__version__}"}
     match body_format := detect_format(webhook):

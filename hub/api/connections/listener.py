@@ -110,7 +110,8 @@ async def accept(
 
 async def _read_proxy_header(connection: socket.socket) -> str:
     """Return the client address from a PROXY header, or "" if there is none."""
-    loop, header = asyncio.get_running_loop(), b""
+    loop = asyncio.get_running_loop()
+    header = b""
     await dial.wait_readable(connection)
     if connection.recv(1, socket.MSG_PEEK) != proxy_protocol.HEADER_START[:1]:
         return ""

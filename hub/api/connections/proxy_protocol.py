@@ -7,14 +7,17 @@ connection can still wait for the next leader.
 
 from ipaddress import IPv6Address, ip_address
 
-HEADER_START, HEADER_END, ACK = b"PROXY", b"\r\n", b"+"
+HEADER_START = b"PROXY"
+HEADER_END = b"\r\n"
+ACK = b"+"
 HEADER_MAX_BYTES = 107
 FIELD_COUNT = 6
 
 
 def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
     """Return the PROXY protocol header that is sent before a forwarded client's data."""
-    source, target = normalise_address(client[0]), normalise_address(server[0])
+    source = normalise_address(client[0])
+    target = normalise_address(server[0])
     family = "TCP6" if ":" in source else "TCP4"
     fields = f" {family} {source} {target} {client[1]} {server[1]}"
     return HEADER_START + fields.encode() + HEADER_END

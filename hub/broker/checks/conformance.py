@@ -118,7 +118,8 @@ class BrokerCheckSuite(Struct, kw_only=True):
             return bool(await self.inbox.count(token))
 
     async def _hides_topics(self, owner: NodeName, index: int) -> bool:
-        own, other = topics.desired(self.fleet, TEST_CLIENT_A), topics.desired(self.fleet, owner)
+        own = topics.desired(self.fleet, TEST_CLIENT_A)
+        other = topics.desired(self.fleet, owner)
         async with self._connect(TEST_CLIENT_A, own, other, index=index) as client:
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
@@ -230,7 +231,8 @@ class BrokerCheckSuite(Struct, kw_only=True):
     async def _connect(
         self, name: str, *filters: str, index: int = 0, **changes: object
     ) -> AsyncIterator[ProbeClient]:
-        login, address = self.logins[name], self.addresses[index]
+        login = self.logins[name]
+        address = self.addresses[index]
         if name != ANONYMOUS_TEST_CLIENT and self.last_address.get(name, address) != address:
             await asyncio.sleep(RECONNECT_DELAY)
         self.last_address[name] = address

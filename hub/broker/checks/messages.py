@@ -114,7 +114,8 @@ MESSAGES: Mapping[str, CheckTexts] = {
 
 def check_result(name: str, detail: str, *, passed: bool) -> BrokerCheck:
     """Return the result of a check; ``detail`` is an optional observation."""
-    texts, suffix = MESSAGES[name], f": {detail}" if detail else ""
+    texts = MESSAGES[name]
+    suffix = f": {detail}" if detail else ""
     if passed:
         return BrokerCheck(name=name, level="ok", text=texts.passed + suffix)
     text = texts.failed + suffix

@@ -63,7 +63,8 @@ async def connect_probe(
     settings: MqttSettings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[ProbeClient]:
     """Connect a test client and subscribe; raise `Unreachable` or `TrustError`."""
-    inbox, loop = ProbeInbox(expected), asyncio.get_running_loop()
+    inbox = ProbeInbox(expected)
+    loop = asyncio.get_running_loop()
 
     def receive(connection: MqttConnection, received: ReceivedPacket) -> bool:
         inbox.put(received.message.payload)
@@ -71,7 +72,8 @@ async def connect_probe(
         return True
 
     route = DialTarget(*(settings.through or (settings.host, settings.port)))
-    tls, verify = settings.tls, settings.check_certificate
+    tls = settings.tls
+    verify = settings.check_certificate
     stream = await dial.open_socket(
         settings.host, route, tls=tls, check_certificate=verify, within=RECEIVE_TIMEOUT
     )

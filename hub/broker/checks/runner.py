@@ -104,7 +104,8 @@ class CheckRunner(Struct):
 
     async def _resolve_addresses(self) -> list[str]:
         """Resolve the broker's addresses, in the address family the hub uses."""
-        host, loop = self.settings.host, asyncio.get_running_loop()
+        host = self.settings.host
+        loop = asyncio.get_running_loop()
         family = socket.AF_INET6 if ":" in self.broker.local_address else socket.AF_INET
         try:
             async with asyncio.timeout(RECEIVE_TIMEOUT):

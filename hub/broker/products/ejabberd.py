@@ -7,7 +7,8 @@ from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, KEY_FILE, BrokerLimi
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
-CONFIG_FILE, RULES_FILE = "ejabberd.yml", "tutti-rules.yml"
+CONFIG_FILE = "ejabberd.yml"
+RULES_FILE = "tutti-rules.yml"
 ERLANG_NET_TICKTIME_SECONDS = 8
 """Seconds until an unresponsive ejabberd node counts as down. Logins block until then."""
 

@@ -8,7 +8,8 @@ from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, KEY_FILE, BrokerLimi
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
-CONFIG_FILE, RULES_FILE = "tutti-emqx.conf", "tutti-acl.conf"
+CONFIG_FILE = "tutti-emqx.conf"
+RULES_FILE = "tutti-acl.conf"
 
 CONFIG_TEMPLATE = """\
 # Add this to emqx.conf.

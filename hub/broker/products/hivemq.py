@@ -13,7 +13,9 @@ from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, CRL_FILE, KEY_FILE, 
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
-CONFIG_FILE, RULES_FILE, SCRIPT_FILE = "config.xml", "Tutti.java", "install.sh"
+CONFIG_FILE = "config.xml"
+RULES_FILE = "Tutti.java"
+SCRIPT_FILE = "install.sh"
 
 CONFIG_TEMPLATE = """\
 <?xml version="1.0"?>

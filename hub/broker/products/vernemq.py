@@ -10,7 +10,9 @@ from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, CRL_FILE, KEY_FILE, 
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
-CONFIG_FILE, RULES_FILE, SCRIPT_FILE = "tutti-vernemq.conf", "tutti.acl", "tutti.lua"
+CONFIG_FILE = "tutti-vernemq.conf"
+RULES_FILE = "tutti.acl"
+SCRIPT_FILE = "tutti.lua"
 
 CONFIG_TEMPLATE = """\
 # Add this to vernemq.conf, and remove every listener.tcp and listener.ws from it:

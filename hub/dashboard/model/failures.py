@@ -54,7 +54,8 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
     newest: dict[str, DeviceFailure] = {}
     failures: list[DeviceFailure] = []
     for event in events:
-        failure, at = newest.get(event.peer), event.happened_at or event.at
+        failure = newest.get(event.peer)
+        at = event.happened_at or event.at
         if event.kind == "dead" and event.peer:
             if failure is None or failure.back_at or at - failure.at > FAILURE_DEDUPLICATION_WINDOW:
                 failure = newest[event.peer] = DeviceFailure(

@@ -79,7 +79,8 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
 def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_rollout_snapshot(state, now)
-    specs, states = state.ledger.deployments, devices.device_states(view.fleet)
+    specs = state.ledger.deployments
+    states = devices.device_states(view.fleet)
     slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
     plan = state.plan_upgrade(view.fleet.statuses, now) if state.ledger.upgrade else None
     upgrades = plan.progress.devices if plan else ()

@@ -87,7 +87,8 @@ def build_page(
     if row is None:
         return None
     fleet = snapshot.rollouts.fleet
-    newest, history = fleet.ledger.deployments[name], fleet.cache.history
+    newest = fleet.ledger.deployments[name]
+    history = fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
     is_staged = bool(newest.rollout and newest.fallback)
     revisions = rollout_rows.list_deployment_revisions(history, name)
@@ -171,9 +172,12 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
         if unit and not is_over and unit.wave <= row.wave and not unit.proved:
             badge = waves.replica_progress_badge(row, unit)
             labels = {"down": "failed", "offline": "offline", "busy": "updating"}
-            state, text = labels.get(badge, "waiting"), _progress_text(row, unit)
+            state = labels.get(badge, "waiting")
+            text = _progress_text(row, unit)
         elif replica.badge != "ok":
-            badge, state, text = replica.badge, replica.state, replica.row.reason
+            badge = replica.badge
+            state = replica.state
+            text = replica.row.reason
         else:
             continue
         node = replica.row.node
@@ -215,7 +219,8 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the `edgectl rollout` commands that the operator can run now, with their effects."""
     updated, left = waves.count_updated_replicas(row)
-    new, old = row.version, row.fallback
+    new = row.version
+    old = row.fallback
 
     def action(name: str, hint: str, text: str) -> SuggestedAction:
         return SuggestedAction(name, hint, text, f"edgectl rollout {name.lower()} {row.name}")

@@ -104,7 +104,8 @@ def _pending_device(
 
 def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenRow:
     labels = join_truncated(f"{key}={value}" for key, value in sorted(token.labels.items()))
-    is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
+    is_full = token.used >= token.uses
+    is_over = token.closes_at <= clock.now
     status = "Used up." if is_full else f"Expires {clock.exact_time(token.closes_at)[:-3]}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""

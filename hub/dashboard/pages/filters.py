@@ -13,7 +13,9 @@ from msgspec.structs import replace
 
 PAGE_SIZE = 100
 """Rows of a list on one page."""
-SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
+SEARCH_TEXT_MAX = 200
+SEARCH_WORDS_MAX = 8
+QUERY_FIELDS_MAX = 32
 NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
 OLD_STATE_ALIASES = {
     "look": "warning",

@@ -191,5 +191,6 @@ def _hardware(facts: Facts) -> Iterator[tuple[str, str]]:
     yield "Model", ", ".join(filter(None, (facts.model, facts.architecture)))
     yield ("Size", f"{pluralise(facts.cpus, 'core')}, {facts.memory / GIB:.1f} GiB memory")
     if facts.disk_total:
-        free, total = facts.disk / GIB, facts.disk_total / GIB
+        free = facts.disk / GIB
+        total = facts.disk_total / GIB
         yield "Disk", f"{free:.1f} of {total:.0f} GiB free"

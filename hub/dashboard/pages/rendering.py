@@ -14,7 +14,8 @@ from msgspec import Struct, field
 
 from edge.text_utils import replace_unprintable
 
-HTTP_OK, HTTP_NOT_FOUND = 200, 404
+HTTP_OK = 200
+HTTP_NOT_FOUND = 404
 
 
 class RenderedPage(Struct, frozen=True, kw_only=True):

@@ -114,7 +114,8 @@ def _text(devices: Sequence[DeviceSummary]) -> str:
     """Summarise how many replicas are healthy, down and moved."""
     replicas = [replica for each in devices for replica in each.replicas]
     badges = count_badges(each.badge for each in replicas)
-    healthy, down = badges.get("ok", 0), badges.get("down", 0)
+    healthy = badges.get("ok", 0)
+    down = badges.get("down", 0)
     moved = sum(len(each.moved) for each in devices)
     parts = [f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"]
     parts += [f"{down} down"] if down else []
@@ -182,7 +183,8 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
     document = snapshot.rollouts.fleet.ledger.voters.get(site)
     if document is None or not document.voters:
         return ""
-    needed, total = len(document.voters) // 2 + 1, len(document.voters)
+    needed = len(document.voters) // 2 + 1
+    total = len(document.voters)
     present = [online[each] for each in document.voters if each in online]
     names = f": {join_truncated(present)}" if present else ""
     quorum = (

@@ -126,7 +126,8 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             brief = f"{outage}{also}."
         else:
             covered = "a neighbour took over" if moved else "the device had no replicas to run"
-            text, brief = f"No service is down: {covered}.", as_sentence(covered)
+            text = f"No service is down: {covered}."
+            brief = as_sentence(covered)
         yield AttentionItem(
             badge="down" if down else "warning",
             title=f"{subject} {is_or_are(len(group))} dead",
@@ -146,7 +147,8 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             by_workload.setdefault(each.workload, []).append((device, each))
     for workload, failures in sorted(by_workload.items()):
         device, first = max(failures, key=lambda each: each[1].row.restarts)
-        is_one, row = len(failures) == 1, first.row
+        is_one = len(failures) == 1
+        row = first.row
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
         ended = "failed" if row.job else describe_exits(row)
@@ -214,7 +216,8 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             brief = "The site has lost power or its uplink."
         else:
             text = brief = "The devices are unreachable. Check their power and network."
-        at, names = max(times), _names(group)
+        at = max(times)
+        names = _names(group)
         yield AttentionItem(
             badge="offline", title=title, href=href, at=at, text=text, brief=brief, devices=names
         )
@@ -245,16 +248,20 @@ def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
         name = deployment.name
         if (rollout := snapshot.rollouts.rollouts.get(name)) is None:
             continue
-        memory, what = rollout.step.memory, f"{name} {rollout.scope.version}"
+        memory = rollout.step.memory
+        what = f"{name} {rollout.scope.version}"
         badge: Badge = "warning"
         if memory.phase == "promotable":
-            badge, text = "new", "Promote or abort the rollout."
+            badge = "new"
+            text = "Promote or abort the rollout."
             title = f"{what} is running next to revision {rollout.scope.fallback}"
         elif memory.phase == "paused" and memory.paused:
-            title, text = f"{what} was paused automatically", memory.paused
+            title = f"{what} was paused automatically"
+            text = memory.paused
         else:
             continue
-        href, covered = f"/deployments/{name}", frozenset({("rollout-stuck", name)})
+        href = f"/deployments/{name}"
+        covered = frozenset({("rollout-stuck", name)})
         yield AttentionItem(
             badge=badge, title=title, href=href, at=memory.since, text=text, covered_alerts=covered
         )
@@ -281,7 +288,8 @@ def merge_alerts_into_problems(
     for alert in _alerts(snapshot):
         if alert.sites and snapshot.maintenance.keys() >= set(alert.sites):
             continue
-        devices, keys = _devices(alert), {(alert.kind, each) for each in alert.subjects}
+        devices = _devices(alert)
+        keys = {(alert.kind, each) for each in alert.subjects}
         index = next((i for i, e in enumerate(items) if devices and devices <= e.devices), -1)
         if any(keys <= each.covered_alerts for each in items):
             continue

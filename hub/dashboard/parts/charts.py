@@ -10,9 +10,13 @@ from edge.api.telemetry import Point
 from edge.units import DAY, KIB, MIB
 from hub.telemetry.history import MetricsHistory
 
-WIDTH, HEIGHT = 288, 40
-CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC = "cpu_percent", "mem_used_bytes", "temp_c"
-RX_BYTES_METRIC, TX_BYTES_METRIC = "net_rx_bytes", "net_tx_bytes"
+WIDTH = 288
+HEIGHT = 40
+CPU_METRIC = "cpu_percent"
+MEMORY_METRIC = "mem_used_bytes"
+TEMPERATURE_METRIC = "temp_c"
+RX_BYTES_METRIC = "net_rx_bytes"
+TX_BYTES_METRIC = "net_tx_bytes"
 LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS = 900.0, 3
 """A chart shows a gap where samples are over 900 s and over 3 median intervals apart."""
 PERCENT_AXIS_MAX = 100.0
@@ -56,14 +60,16 @@ def _chart(
     """Return a chart scaled from 0 to ``top``, or to its highest value."""
     if not samples:
         return None
-    low, high = min(e.low for e in samples), max(e.high for e in samples)
+    low = min(e.low for e in samples)
+    high = max(e.high for e in samples)
     scale = max(top, high) or 1.0
 
     def point(at: float, value: float) -> str:
         x = WIDTH * (1 - (now - at) / DAY)
         return f"{x:.1f} {HEIGHT * (1 - min(max(value, 0.0) / scale, 1.0)):.1f}"
 
-    line, band = [], []
+    line = []
+    band = []
     for part in _segments(samples):
         tops = [point(each.at, each.high) for each in part]
         bottoms = [point(each.at, each.low) for each in reversed(part)]

@@ -43,7 +43,8 @@ def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDif
 
 def _shortened_row(workload: str, field: FieldDiff) -> DiffRow:
     """Return a diff row with long values truncated so that the changed part stays visible."""
-    old, new = field.before, field.after
+    old = field.before
+    new = field.after
     pairs = enumerate(zip(old, new, strict=False))
     common = next((at for at, (a, b) in pairs if a != b), min(len(old), len(new)))
     start = common - CONTEXT_CHARS if common > VALUE_MAX_CHARS // 2 else 0

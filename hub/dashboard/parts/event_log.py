@@ -91,7 +91,8 @@ def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[Device
 
 def _summarise(group: Sequence[Event], node: str) -> str:
     """Return one sentence that summarises duplicate events about a device."""
-    first, reporters = group[0], {each.node for each in group}
+    first = group[0]
+    reporters = {each.node for each in group}
     if first.kind == "dead" and first.peer == node:
         who = "1 neighbour reports" if len(reporters) == 1 else f"{len(reporters)} neighbours agree"
         return f"{who} that it is dead"

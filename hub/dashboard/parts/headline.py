@@ -53,7 +53,8 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         )
         return FleetHeadline(title="All devices are offline.", text=text, tab="all offline")
     if down > expected:
-        left, total = down - expected, pluralise(len(snapshot.replicas), "replica")
+        left = down - expected
+        total = pluralise(len(snapshot.replicas), "replica")
         title = f"{left} of {total} {is_or_are(left)} down."
         return FleetHeadline(title=title, text=text, tab=f"{left} down")
     if unknown := _unreachable_headline(snapshot, devices):
@@ -91,7 +92,8 @@ def missing_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[Warni
 
 def _replica_summary(badges: dict[Badge, int], unreachable: int, down: int, expected: int) -> str:
     """Summarise replica health; ``expected`` counts the replicas down for site maintenance."""
-    total, healthy = sum(badges.values()), badges.get("ok", 0)
+    total = sum(badges.values())
+    healthy = badges.get("ok", 0)
     if not total:
         return "Nothing is deployed yet."
     if healthy == total:

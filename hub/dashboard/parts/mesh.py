@@ -15,7 +15,8 @@ from hub.fleet.devices import DeviceStatus
 
 DIAGRAM_DEVICES_MAX = 12
 """The most devices that a diagram can show legibly."""
-CENTRE, RADIUS = (210.0, 168.0), 112.0
+CENTRE = (210.0, 168.0)
+RADIUS = 112.0
 LABEL_OFFSET_BESIDE, LABEL_OFFSET_ABOVE, LABEL_OFFSET_BELOW = 15.0, 20.0, 27.0
 """Pixels between a device's dot and its label."""
 ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
@@ -137,14 +138,18 @@ def _is_reachable(name: str, links: MeshLinks) -> bool:
 
 def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> DeviceDot:
     angle = 2 * pi * index / count
-    right, up = sin(angle), cos(angle)
-    x, y = CENTRE[0] + RADIUS * right, CENTRE[1] - RADIUS * up
+    right = sin(angle)
+    up = cos(angle)
+    x = CENTRE[0] + RADIUS * right
+    y = CENTRE[1] - RADIUS * up
     is_upright = abs(right) < 0.1  # noqa: PLR2004 - straight above or below the middle
     if is_upright:
-        text, anchor = (x, y - LABEL_OFFSET_ABOVE if up > 0 else y + LABEL_OFFSET_BELOW), "middle"
+        text = (x, y - LABEL_OFFSET_ABOVE if up > 0 else y + LABEL_OFFSET_BELOW)
+        anchor = "middle"
     else:
         side = 1 if right > 0 else -1
-        text, anchor = (x + LABEL_OFFSET_BESIDE * side, y + 5), "start" if side > 0 else "end"
+        text = (x + LABEL_OFFSET_BESIDE * side, y + 5)
+        anchor = "start" if side > 0 else "end"
     return DeviceDot(
         name=device.short_name,
         x=round(x),
@@ -170,12 +175,17 @@ def _arrows(failure: DeviceFailure, dots: Mapping[str, DeviceDot]) -> Iterator[F
 
 
 def _arrow(source: DeviceDot, target: DeviceDot, text: str) -> FailoverArrow:
-    x, y = (source.x + target.x) / 2, (source.y + target.y) / 2
+    x = (source.x + target.x) / 2
+    y = (source.y + target.y) / 2
     right, down = _unit_vector(x - CENTRE[0], y - CENTRE[1])
-    x, y = x + ARROW_BEND * right, y + ARROW_BEND * down
-    begin, end = _unit_vector(x - source.x, y - source.y), _unit_vector(x - target.x, y - target.y)
-    from_x, from_y = (source.x + ARROW_MARGIN * begin[0], source.y + ARROW_MARGIN * begin[1])
-    to_x, to_y = target.x + ARROW_MARGIN * end[0], target.y + ARROW_MARGIN * end[1]
+    x = x + ARROW_BEND * right
+    y = y + ARROW_BEND * down
+    begin = _unit_vector(x - source.x, y - source.y)
+    end = _unit_vector(x - target.x, y - target.y)
+    from_x = source.x + ARROW_MARGIN * begin[0]
+    from_y = source.y + ARROW_MARGIN * begin[1]
+    to_x = target.x + ARROW_MARGIN * end[0]
+    to_y = target.y + ARROW_MARGIN * end[1]
     long, wide = ARROW_HEAD
     back = (to_x + long * end[0], to_y + long * end[1])
     sides = [f"{back[0] + w * end[1]:.0f} {back[1] - w * end[0]:.0f}" for w in (wide, -wide)]

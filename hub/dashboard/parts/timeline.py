@@ -102,7 +102,10 @@ class _TimelineBuilder:
     def __init__(
         self, failure: DeviceFailure, moves: Sequence[ReplicaFailover], bound: str, until: float
     ) -> None:
-        self._failure, self._moves, self._bound, self._until = failure, moves, bound, until
+        self._failure = failure
+        self._moves = moves
+        self._bound = bound
+        self._until = until
         self._y = 0
         self._tracks: list[TimelineTrack] = []
         self._bars: list[TimelineBar] = []
@@ -121,7 +124,8 @@ class _TimelineBuilder:
             moves = [each for each in self._moves if each.node == node]
             for move in moves:
                 since = move.served_after or move.taken_after
-                text, kind = (replica_of(move.slot), "movable" if move.served_after else "fixed")
+                text = replica_of(move.slot)
+                kind = "movable" if move.served_after else "fixed"
                 moved_y[text] = self._bar(text, kind, 100.0, since)
             self._end_track(node, len(moves))
         others = self._failure.reported_by - {each.node for each in self._moves}
@@ -144,7 +148,8 @@ class _TimelineBuilder:
         """Draw a replica's bar on the timeline's next line; return its vertical centre."""
         begins = 0.0 if since is None else self._position(since)
         on_track = sum(each.y >= self._y for each in self._bars)
-        y, width = self._y + TRACK_PADDING + LANE_HEIGHT * on_track, ends - begins
+        y = self._y + TRACK_PADDING + LANE_HEIGHT * on_track
+        width = ends - begins
         bar = TimelineBar(text=text, kind=kind, y=y, begins=begins, width=width, since=since)
         self._bars.append(bar)
         return y + BAR_HEIGHT // 2
@@ -157,7 +162,8 @@ class _TimelineBuilder:
 
     def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[DowntimeBar]:
         for move in self._moves:
-            text, since = replica_of(move.slot), move.served_after
+            text = replica_of(move.slot)
+            since = move.served_after
             ends = self._position(since) if since else 100.0
             has_room = ends - self._position(0.0) > LABEL_WIDTH
             yield DowntimeBar(
@@ -180,7 +186,8 @@ class _TimelineBuilder:
         reason = f"{failure.reason[:1].upper()}{failure.reason[1:]}." if failure.reason else ""
         yield self._step(failure.dead_after, f"{len(failure.reported_by)} {agree}.", reason)
         for move in self._moves:
-            text, where = replica_of(move.slot), strip_site_prefix(move.node, failure.site)
+            text = replica_of(move.slot)
+            where = strip_site_prefix(move.node, failure.site)
             if move.served_after:
                 taken = format_seconds(move.taken_after)
                 detail = f"Taken over after {taken}, in term {move.term}."

@@ -43,7 +43,8 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
 
     def short_date(self, at: float) -> str:
         """Format a Unix time as ``2 Dec``, with the year if it is not the current one."""
-        local, today = self._local(at), self._local(self.now)
+        local = self._local(at)
+        today = self._local(self.now)
         year = "" if local.year == today.year else f" {local.year}"
         return f"{local.day} {local:%b}{year}"
 

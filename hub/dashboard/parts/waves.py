@@ -51,7 +51,8 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
     share = f"{wave.share / 100:g}%" if wave.share else ""
     is_past = number < row.wave or row.phase == "done"
     position: Literal["past", "here", "later"] = "here" if number == row.wave else "later"
-    verified, total = counts.get("ok", 0), len(badges)
+    verified = counts.get("ok", 0)
+    total = len(badges)
     is_waiting = position == "later" and not is_past
     return RolloutWaveProgress(
         number=number,
@@ -65,7 +66,8 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
 
 
 def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool) -> str:
-    busy, unreachable = counts.get("busy", 0), counts.get("offline", 0)
+    busy = counts.get("busy", 0)
+    unreachable = counts.get("offline", 0)
     offline = f"{unreachable} offline" if unreachable else ""
     if is_past and counts.get("down"):
         return f"{counts['down']} failed."

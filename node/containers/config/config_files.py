@@ -13,7 +13,8 @@ from threading import Lock
 from edge import files
 from node.containers.config.config_mounts import config_file_host_paths, config_files_digest
 
-FILE_MODE, FOLDER_MODE = 0o644, 0o755
+FILE_MODE = 0o644
+FOLDER_MODE = 0o755
 CONTAINER_NAME_PREFIX = "tutti-"
 """The prefix of Tutti's container names. Cleanup removes only folders with this prefix."""
 LOADED_DIGEST_FILE, MAX_DIGEST_BYTES = "told", 64
@@ -78,7 +79,8 @@ class ConfigFiles:
         """
         if not self._root:  # an empty path would be the working directory
             return
-        existing, root = frozenset(containers), Path(self._root)
+        existing = frozenset(containers)
+        root = Path(self._root)
         with self._lock:
             if self._known is None:
                 self._known = frozenset(e.name for e in root.glob(f"{CONTAINER_NAME_PREFIX}*"))

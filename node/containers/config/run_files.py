@@ -17,11 +17,13 @@ from edge.units import MIB
 from node.containers.config import run_mounts
 from node.containers.replica import Replica
 
-RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
+RESPONSE_FILE = "answer"
+MAX_RESPONSE_BYTES = 16 * MIB
 STATUS_FILE = "http-status"
 MIN_COUNTED_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
-MESSAGE_FILE, FILE_MODE = "message", 0o644
+MESSAGE_FILE = "message"
+FILE_MODE = 0o644
 DEFAULT_REQUEST = b"POST /\n"
 """The request that an HTTP function sees for a message from `edgectl run --in`."""
 OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
@@ -156,7 +158,8 @@ def _walk(path: str) -> Iterator[tuple[int, str]]:
                     return
                 yield current, name
                 continue
-            parent, name = os.fstat(current), pending.pop()
+            parent = os.fstat(current)
+            name = pending.pop()
             try:
                 current = _enter(current, name)
             except OSError:  # a file, or a link

@@ -59,7 +59,8 @@ def build_network_fields(
             hosts = sorted(workload.hosts.items())
             network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
         return network
-    fields, address = _managed_files(attachment, workload), attachment.endpoint.address
+    fields = _managed_files(attachment, workload)
+    address = attachment.endpoint.address
     ports = veth.encode_ports_label(container_ports(workload))
     fields["labels"] |= {ADDRESS_LABEL: address, PORTS_LABEL: ports}
     fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface

@@ -20,11 +20,13 @@ from node.containers.replica import Replica
 
 ADDRESS_LABEL = oci_hook.CONTAINER_IP_ANNOTATION
 """The label with a container's IP address. As an annotation, it triggers the veth OCI hook."""
-PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
+PORTS_LABEL = "tutti.ports"
+NAME_LABEL = "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
 """Prefixes of container addresses. LANs, VPNs and mobile networks do not use 240.0.0.0/4."""
 GATEWAY_ADDRESS = SUBNET + "1"
-FIRST_HOST_OCTET, LAST_HOST_OCTET = 2, 253
+FIRST_HOST_OCTET = 2
+LAST_HOST_OCTET = 253
 SELFTEST_IP_LAST_OCTET = 254
 """The last octet of the IP address of the test container that `edge-node install` runs."""
 

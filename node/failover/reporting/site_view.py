@@ -139,7 +139,8 @@ class HeartbeatForwarder(Struct, kw_only=True):
         is_early = now < self._forwarded_at + self.interval
         if beats == self._forwarded or is_early or not self._is_forwarder(view):
             return False
-        self._forwarded, self._forwarded_at = beats, now
+        self._forwarded = beats
+        self._forwarded_at = now
         return bool(beats)
 
     def _is_forwarder(self, view: MeshView) -> bool:
@@ -170,12 +171,14 @@ class IndirectPeerReportTimer(Struct, kw_only=True):
         """Return whether to report peer routes to the hub now; if so, record it as done."""
         alive = {device for device, each in view.peers.items() if each.state == "alive"}
         if self._suspected & alive and now >= self._cleared + self.interval:
-            self._suspected, self._cleared = frozenset(), now
+            self._suspected = frozenset()
+            self._cleared = now
             return True
         paths = {device: _detour(each) for device, each in view.peers.items()}
         current = {device: path for device, path in paths.items() if path}
         if current != self._current:
-            self._current, self._since = current, now
+            self._current = current
+            self._since = now
         is_stable = now >= self._since + PEER_ROUTE_DEBOUNCE_INTERVALS * self.interval
         if current == self._reported or not is_stable:
             return False

@@ -54,7 +54,9 @@ class ImagePull:
         """The manifest of the current step."""
         self.missing: tuple[str, ...] = ()
         """The diff IDs that were not stored when the pull began, from the bottom up."""
-        self._registry, self._send, self._memory_lock = registry, send, memory_lock
+        self._registry = registry
+        self._send = send
+        self._memory_lock = memory_lock
         self._store = Path(self.request.store)
         self._progress = PullProgressTracker(
             self.request.id, registry.progress, send, registry.clock
@@ -75,7 +77,8 @@ class ImagePull:
     def open(self) -> int:
         """Get the image's configuration; return the bytes of disk that the pull will take."""
         indexes = filter(None, map(self._index, self.request.sources))
-        index, needed = next((e for e in indexes if self._is_plausible(e)), None), 0
+        index = next((e for e in indexes if self._is_plausible(e)), None)
+        needed = 0
         if index is None:
             try:
                 needed = self._open_registry("it")
@@ -98,7 +101,8 @@ class ImagePull:
         For all but the last missing layer, that is an interim image.
         """
         self._finish_step()
-        diff_ids, self._step_config = self._diff_ids, self._config
+        diff_ids = self._diff_ids
+        self._step_config = self._config
         if digest in self.missing[:-1]:
             diff_ids = diff_ids[: diff_ids.index(digest) + 1]
             self._step_config = manifest.interim_config(self._config, diff_ids)
@@ -278,7 +282,8 @@ class ImagePull:
         return {digest: layer for digest, layer in bases.items() if layer.is_readable}
 
     def _read_pack(self, source: SourceConfig, download: "PackDownload") -> Iterator[bytes]:
-        layer, sent = download.layer, 0
+        layer = download.layer
+        sent = 0
         try:
             for part in download.read():
                 self._check_room(2 * layer.size - sent)
@@ -327,7 +332,8 @@ class ImagePull:
     def _check_room(self, needed: int) -> None:
         """Raise before the disk fills up; other programs write to it too."""
         if not self._has_room(needed):
-            free, reserve = self._registry.free_bytes(), self.request.reserve
+            free = self._registry.free_bytes()
+            reserve = self.request.reserve
             problem = f"cannot finish the pull: it needs {needed // MIB} MiB of disk, "
             space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
             raise RuntimeFailure(problem + space)

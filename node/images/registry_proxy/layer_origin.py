@@ -16,14 +16,16 @@ from edge.blobs.podman_store import StorageEntry
 from edge.errors import TemporaryError
 from node.images.registry_proxy.source import READ_CHUNK_BYTES
 
-GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+GZIP_MAGIC = b"\x1f\x8b"
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 
 
 class _BlobReader:
     """A file-like view of a download."""
 
     def __init__(self, parts: Iterator[bytes]) -> None:
-        self._parts, self.buffer = parts, b""
+        self._parts = parts
+        self.buffer = b""
 
     def fill(self, size: int) -> None:
         while len(self.buffer) < size and (part := next(self._parts, b"")):
@@ -31,7 +33,8 @@ class _BlobReader:
 
     def read(self, size: int) -> bytes:
         self.fill(size)
-        data, self.buffer = self.buffer[:size], self.buffer[size:]
+        data = self.buffer[:size]
+        self.buffer = self.buffer[size:]
         return data
 
 
@@ -46,7 +49,8 @@ def repository_layers(
 
 def unpacks_to(parts: Iterator[bytes], diff_id: str, size: int) -> bool:
     """Return whether a blob is the tar with this diff ID; stop reading once it exceeds ``size``."""
-    blob, digest = _BlobReader(parts), hashlib.sha256()
+    blob = _BlobReader(parts)
+    digest = hashlib.sha256()
     blob.fill(len(ZSTD_MAGIC))
     tar = cast("IO[bytes]", blob)
     errors: tuple[type[Exception], ...] = (EOFError, gzip.BadGzipFile, zlib.error)
@@ -58,7 +62,8 @@ def unpacks_to(parts: Iterator[bytes], diff_id: str, size: int) -> bool:
         except ImportError as error:
             problem = f"cannot check layer {diff_id} without the zstd library; push it with gzip"
             raise TemporaryError(problem) from error
-        tar, errors = cast("IO[bytes]", zstd.ZstdFile(tar)), (EOFError, zstd.ZstdError)
+        tar = cast("IO[bytes]", zstd.ZstdFile(tar))
+        errors = (EOFError, zstd.ZstdError)
     try:
         while size >= 0 and (data := tar.read(READ_CHUNK_BYTES)):
             digest.update(data)

@@ -126,12 +126,15 @@ def decode_message(line: bytes) -> ProxyMessage:
 
 def exception_to_pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError:
     """Convert an exception to the message that reports it to the daemon."""
-    text, delay, is_locked_out = f"{error}{advice}", 0.0, True
+    text = f"{error}{advice}"
+    delay = 0.0
+    is_locked_out = True
     match error:
         case RequestError():
             is_locked_out = error.status == HTTP_UNAUTHORISED
         case Unreachable():
             pass
         case TemporaryError():
-            delay, is_locked_out = error.retry_after, False
+            delay = error.retry_after
+            is_locked_out = False
     return PullError(id=request_id, problem=text, retry_after=delay, is_locked_out=is_locked_out)

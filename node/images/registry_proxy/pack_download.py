@@ -114,7 +114,8 @@ class PackDownload(Struct, kw_only=True):
 
     def _download(self, remaining: deque[int], backoff: DownloadBackoff) -> Iterator[bytes]:
         """Yield the pieces received over one connection."""
-        first, offered = remaining[0], tuple(self.bases)
+        first = remaining[0]
+        offered = tuple(self.bases)
         with self.source.open_pack(self.image_id, self.layer.digest, offered, first) as response:
             stream = _CountingStream(response, self.on_bytes)
             header = packs.read_record(stream)

@@ -63,11 +63,13 @@ class PartialDownload:
         """Buffer data received at offset ``at``, and save each full chunk."""
         begin, chunk = self._buffers.get(digest, (at, bytearray()))
         if at != begin + len(chunk):
-            begin, chunk = at, bytearray()
+            begin = at
+            chunk = bytearray()
         chunk += part
         if len(chunk) >= CHUNK_BYTES:
             self._write(digest, begin, chunk)
-            begin, chunk = at + len(part), bytearray()
+            begin = at + len(part)
+            chunk = bytearray()
         self._buffers[digest] = (begin, chunk)
 
     def delete_chunks(self, digest: str = "") -> None:

@@ -32,7 +32,8 @@ class RegistryProxyProcess:
 
     def __init__(self, command: Sequence[str] = PROXY_COMMAND, linger: float = 0.0) -> None:
         self.on_warning: Callable[[PullWarning], None] = lambda _: None
-        self._command, self._linger = command, linger
+        self._command = command
+        self._linger = linger
         self._idle_timer: asyncio.TimerHandle | None = None
         self._starting = asyncio.Lock()
         self._process: _Subprocess | None = None

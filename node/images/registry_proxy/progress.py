@@ -36,7 +36,8 @@ class ProgressReporter(Struct):
         is_time = now >= self.reported_at + PROGRESS_INTERVAL
         if not is_time or self._received < self._reported + MIN_PROGRESS_FRACTION * self.total:
             return ""
-        self._reported, self.reported_at = self._received, now
+        self._reported = self._received
+        self.reported_at = now
         return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
 
 
@@ -51,7 +52,9 @@ class PullProgressTracker:
         clock: Callable[[], float],
     ) -> None:
         self._clock = clock
-        self._request_id, self._reporter, self._send = request_id, reporter, send
+        self._request_id = request_id
+        self._reporter = reporter
+        self._send = send
         self._began_at = self._sent_at = self._clock()
         self._source_name = ""
 

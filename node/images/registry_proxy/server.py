@@ -36,7 +36,9 @@ from node.images.registry_proxy.messages import (
 from node.images.registry_proxy.source import ImageSource
 
 TLS_FIRST_BYTE = b"\x16"
-HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_NOT_FOUND = 200, 206, 404
+HTTP_OK = 200
+HTTP_PARTIAL_CONTENT = 206
+HTTP_NOT_FOUND = 404
 URL_PATH_PART_COUNT = 6  # /v2/NAMESPACE/RANDOM/KIND/DIGEST
 LISTEN_ADDRESS = "127.0.0.1"
 
@@ -145,7 +147,8 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def _send_blob(self, source: ImagePull, digest: str) -> None:
-        size, at = source.size(digest), self._offset()
+        size = source.size(digest)
+        at = self._offset()
         if size is None or at > size:
             self.send_error(HTTP_NOT_FOUND)
             return

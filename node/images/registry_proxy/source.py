@@ -62,7 +62,8 @@ class DownloadBackoff(Struct):
         ``retry_after`` is the minimum delay that the registry requested.
         """
         pause = max(retry_after, min(MAX_RETRY_DELAY, 2.0**self._tries - 1))
-        self._tries, self._received = min(self._tries + 1, 10), 0
+        self._tries = min(self._tries + 1, 10)
+        self._received = 0
         return pause if now + pause - self.received_at <= self.silence_max else None
 
 
@@ -83,7 +84,9 @@ class ImageSource:
         self.config = b""
         self.layers: tuple[Layer, ...] = ()
         self.progress = ProgressReporter(0, clock())
-        self.clock, self.sleep, self._on_progress = clock, sleep, on_progress
+        self.clock = clock
+        self.sleep = sleep
+        self._on_progress = on_progress
         origins = mirrors.pull_sources(request.registry, request.repository, request.access)
         self._origins = tuple((connect(each), each.repository) for each in origins)
         self._first = 0
@@ -182,7 +185,8 @@ class ImageSource:
 
     def _parts(self, blob: ImageLayer, at: int) -> Iterator[bytes]:
         """Yield a blob from the saved chunks where possible, else from a registry."""
-        origin, backoff = self._first, self._backoff(self._first)
+        origin = self._first
+        backoff = self._backoff(self._first)
         is_old = self._partial.has_chunks_of_layer(blob.digest)
         keep_at = self.clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER_SECONDS)
         while at < blob.size:
@@ -246,7 +250,8 @@ class ImageSource:
 
         Other programs write to the same disk, so this is checked repeatedly.
         """
-        free, reserve = self.free_bytes(), self.request.reserve
+        free = self.free_bytes()
+        reserve = self.request.reserve
         rest = blob.size - at + self._unpacked.get(blob.digest, 0)
         if free < reserve + rest:
             self._partial.delete_chunks()
@@ -270,7 +275,8 @@ class ImageSource:
     def _footer(self, layer: ImageLayer) -> int:
         """Return a layer's unpacked size, by downloading its last four bytes."""
         client, repository = self._origins[self._first]
-        tail, at = b"", max(0, layer.size - GZIP_SIZE_FIELD_BYTES)
+        tail = b""
+        at = max(0, layer.size - GZIP_SIZE_FIELD_BYTES)
         try:
             with client.open_blob(repository, layer.digest, at) as answer:
                 while part := answer.read(GZIP_SIZE_FIELD_BYTES - len(tail)):

@@ -166,7 +166,8 @@ class ClaimTable(Struct, kw_only=True):
                 claim.wake_at = min(claim.wake_at, claim.advanced_at + STALL_TIMEOUT)
                 first = min(claim.ahead)
                 return effects if first == before else [*effects, WaitFor(claim.number, first)]
-        claim.state, claim.wake_at = "fetches", NEVER
+        claim.state = "fetches"
+        claim.wake_at = NEVER
         return [*effects, *self._notify(claim.want.digest, now), Proceed(claim.number, offers)]
 
     def _ask(self, claim: _Claim, device: str, now: float) -> list[ClaimEffect]:
@@ -178,7 +179,8 @@ class ClaimTable(Struct, kw_only=True):
             claim.answered.add(device)
         interval = REFRESH_INTERVAL
         if device not in claim.answered:
-            interval, claim.wake_at = RESEND_INTERVAL, min(claim.wake_at, overdue_at)
+            interval = RESEND_INTERVAL
+            claim.wake_at = min(claim.wake_at, overdue_at)
         effects: list[ClaimEffect] = []
         if now >= claim.last_asked_at.get(device, -NEVER) + interval:
             claim.last_asked_at[device] = now
@@ -201,7 +203,8 @@ class ClaimTable(Struct, kw_only=True):
         elif any(state == "fetches" and e not in ahead for e, (state, _) in claim.ahead.items()):
             claim.handovers += 1
         if ahead != claim.ahead:
-            claim.ahead, claim.advanced_at = ahead, now
+            claim.ahead = ahead
+            claim.advanced_at = now
             claim.advances += 1
 
     def _summarise(self, claims: list[_Claim]) -> tuple[ClaimState, int]:
@@ -226,7 +229,8 @@ class ClaimTable(Struct, kw_only=True):
             and self.may_copy(device, question.scope, each.want.image_id)
         ]
         state, progress = self._summarise(claims)
-        offer, sequence = self.find_offer(device, question), self._next_sequence()
+        offer = self.find_offer(device, question)
+        sequence = self._next_sequence()
         answer = Answer(sequence, question.digest, question.sequence, state, progress, offer)
         return SendMessage(device, answer)
 

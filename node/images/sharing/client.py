@@ -42,8 +42,10 @@ class NeighbourClient:
     def __init__(
         self, config: NeighbourSourceConfig, limits: TransferLimits = DEFAULT_LIMITS
     ) -> None:
-        self._config, self._limits = config, limits
-        self._time_budget, self._queue_budget = limits.frame_timeout, limits.queue_timeout
+        self._config = config
+        self._limits = limits
+        self._time_budget = limits.frame_timeout
+        self._queue_budget = limits.queue_timeout
         self._disconnects = 0
         self._has_connected = False
         self._fatal_error = ""
@@ -88,7 +90,8 @@ class NeighbourClient:
 
     def _receive_data(self, connection: socket.socket, request: CopyRequest) -> Iterator[bytes]:
         """Send the request and yield the body of each data frame."""
-        started_at, limits = time.monotonic(), self._limits
+        started_at = time.monotonic()
+        limits = self._limits
         try:
             connection.sendall(SHARING_PREFIX + self._config.token)
             sealed = SealedChannel(connection, self._config.key, self._timeout(), is_server=False)

@@ -29,7 +29,10 @@ class SharingHooks:
         releases: Callable[[Release], dict[str, StoredFile]],
     ) -> None:
         """``store`` returns Podman's storage folder, and ``releases`` a release's local blobs."""
-        self._agent, self._mesh, self._store, self._bundles = agent, mesh, store, bundles
+        self._agent = agent
+        self._mesh = mesh
+        self._store = store
+        self._bundles = bundles
         self._releases = releases
         self._service: SharingService | None = None
 

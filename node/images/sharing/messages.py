@@ -8,7 +8,8 @@ from msgspec import Meta, Struct
 from edge.names import Counter, Digest, Short
 from node.images.source_config import SHARING_PREFIX
 
-TOKEN_BYTES, KEY_BYTES = 16, 32
+TOKEN_BYTES = 16
+KEY_BYTES = 32
 ClaimState = Literal["", "wants", "fetches"]
 
 

@@ -43,9 +43,12 @@ class OfferBook(Struct, kw_only=True):
 
     def find_offer(self, device: str, question: Question) -> CopyOffer | None:
         """Return an offer if the image or layer is stored, and the device may copy it."""
-        digest, repository = question.digest, question.repository
+        digest = question.digest
+        repository = question.repository
         images = self._image_ids(device, question.scope, repository)
-        image_id, size, is_bundled = digest, 0, False
+        image_id = digest
+        size = 0
+        is_bundled = False
         is_stored = digest in images and self._is_readable(digest)
         if not is_stored and not self.release_files(device, digest):
             is_bundled = bool(self.bundles(image_keys.make_key(repository, digest), device))
@@ -55,7 +58,8 @@ class OfferBook(Struct, kw_only=True):
                 if layer is None or not layer.is_readable:
                     return None
                 size = layer.size
-        token, key = os.urandom(TOKEN_BYTES), os.urandom(KEY_BYTES)
+        token = os.urandom(TOKEN_BYTES)
+        key = os.urandom(KEY_BYTES)
         issued = _IssuedOffer(device, question.scope, image_id, digest, key, is_bundled)
         self._issued[token] = issued
         if len(self._issued) > OFFERS_MAX:

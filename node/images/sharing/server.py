@@ -86,7 +86,8 @@ def _read_pack(grant: Grant, request: CopyRequest) -> Iterator[bytes]:
 
 def main() -> None:
     """Serve the connections that the daemon passes in."""
-    daemon, turn = socket.socket(fileno=0), threading.Lock()
+    daemon = socket.socket(fileno=0)
+    turn = threading.Lock()
     threads: list[threading.Thread] = []
     is_closing = False
     while True:

@@ -36,7 +36,9 @@ class SharingService:
         bundles: BundleLookup,
         releases: Callable[[Release], dict[str, StoredFile]],
     ) -> None:
-        self._agent, self._mesh, self._releases = agent, mesh, releases
+        self._agent = agent
+        self._mesh = mesh
+        self._releases = releases
         self._offers = OfferBook(
             store=store,
             shareable_images=self._shareable_images,
@@ -57,7 +59,9 @@ class SharingService:
     @asynccontextmanager
     async def claim(self, claim: Claim) -> AsyncIterator[Sequence[NeighbourSourceConfig]]:
         """Wait for this device's turn or for an offer; see `ClaimHook`."""
-        image_id, pulling, agent = claim.image_id, self._offers.pulling, self._agent
+        image_id = claim.image_id
+        pulling = self._offers.pulling
+        agent = self._agent
         resolve = agent.image_ids.resolve
         key = image_keys.make_key(claim.repository, image_id)
         want = Want(

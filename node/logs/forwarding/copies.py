@@ -71,7 +71,8 @@ class CopyFolder:
                 self._delete(name)
 
     def _find_or_name_copy(self, source: SourceFile) -> tuple[CopyName, int]:
-        producer, origin = source.log.producer, _origin(source)
+        producer = source.log.producer
+        origin = _origin(source)
         own = [each for each in self._names if each.producer == producer]
         last = max((each for each in own if each.origin == origin), default=None)
         if last and self._is_prefix(last, source):

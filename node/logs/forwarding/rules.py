@@ -65,7 +65,8 @@ def backlog_limit(log: Log | None, place: str) -> int:
 
 def expired_copies(finished: Mapping[CopyName, int], limit: int) -> list[CopyName]:
     """Return a producer's copies that do not fit, given their sizes in order of finishing."""
-    newest_first, total = list(finished)[::-1], 0
+    newest_first = list(finished)[::-1]
+    total = 0
     for index, name in enumerate(newest_first):
         total += finished[name]
         if total > limit or index >= MAX_BACKLOG_FILES:

@@ -34,7 +34,9 @@ class LogForwarder:
         clock: Callable[[], float],
         on_status_change: Callable[[], None],
     ) -> None:
-        self._agent, self._folders, self._clock = agent, folders, clock
+        self._agent = agent
+        self._folders = folders
+        self._clock = clock
         self._on_status_change = on_status_change
         self._mirrors = {place: LogMirror(path) for place, path in folders._asdict().items()}
         self._grants: Mapping[str, Grants] = {}
@@ -88,7 +90,8 @@ class LogForwarder:
         return replace(status, reason="; ".join(filter(None, parts)))
 
     def _sync_for_interval(self) -> SyncResult:
-        total, end = SyncResult(), self._clock() + SYNC_INTERVAL
+        total = SyncResult()
+        end = self._clock() + SYNC_INTERVAL
         while True:
             results = [each.sync(self._grants[place]) for place, each in self._mirrors.items()]
             for result in results:

@@ -18,7 +18,8 @@ from node.containers.log_rotation import CURRENT_SUFFIX, FOLDER_MODE, PREVIOUS_S
 from node.logs.forwarding import rules
 from node.logs.forwarding.rules import LogName
 
-IN_MOVED_TO, IN_CREATE = 0x80, 0x100
+IN_MOVED_TO = 0x80
+IN_CREATE = 0x100
 EVENT_HEADER = struct.Struct("iIII")  # inotify(7): watch, mask, cookie, length of the name
 EVENT_BUFFER_BYTES = 16 * 1024
 

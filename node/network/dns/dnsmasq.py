@@ -94,7 +94,8 @@ class DnsmasqPool:
         The result is empty if dnsmasq is not installed.
         """
         program = shutil.which("dnsmasq", path=SEARCH_PATH)
-        self.is_installed, self.failures = program is not None, {}
+        self.is_installed = program is not None
+        self.failures = {}
         self._desired = set(configs) if program else set()
         for args in sorted(self._desired):
             if server := self._servers.get(args):
@@ -172,7 +173,8 @@ def _adopt_servers() -> dict[DnsmasqArgs, _Server]:
 
 def _is_server(folder: Path) -> bool:
     """Return whether a process is one of this device's servers, and not a fork for a TCP client."""
-    prefix, pid = f"{site_dns.PROCESS_NAME}\0".encode(), int(folder.name)
+    prefix = f"{site_dns.PROCESS_NAME}\0".encode()
+    pid = int(folder.name)
     try:
         with (folder / "cmdline").open("rb") as file:
             is_named = file.read(len(prefix)) == prefix

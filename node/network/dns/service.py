@@ -68,7 +68,8 @@ class DnsService:
         conflict = "" if lan is None else await self._port_conflict(state)
         lan_args = () if lan is None or conflict else upstream + records.lan_dns_args(lan)
         selected = lan_args and self._pool.select_lan_args(lan_args, is_starting=is_starting)
-        self._is_lan_outdated, lan_args = selected != lan_args, selected
+        self._is_lan_outdated = selected != lan_args
+        lan_args = selected
         ports = await self._pool.sync_processes({*configs.values(), lan_args} - {()})
         status = self._server_status(lan_args) if lan_args else conflict
         if status != self.lan_status:
@@ -151,11 +152,13 @@ class DnsService:
         device, resolved = map(_read_or_empty, RESOLV_CONF_FILES)
         for endpoint in state.endpoints:
             services, extra = self._names[endpoint.name]
-            gateway, resolv_conf = nft_table.LOOPBACK, device
+            gateway = nft_table.LOOPBACK
+            resolv_conf = device
             if endpoint.address:
                 # Behind a firewall that drops it, each query to the gateway would take 5 s.
                 is_useful = bool(services) or not self._agent.facts.firewall
-                gateway, is_first = veth.GATEWAY_ADDRESS, is_useful and self._pool.is_installed
+                gateway = veth.GATEWAY_ADDRESS
+                is_first = is_useful and self._pool.is_installed
                 resolv_conf = etc_files.render_resolv_conf(
                     device, resolved, is_gateway_first=is_first
                 )

@@ -59,7 +59,8 @@ class ExecSession:
     async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
         """Start the command between two snapshots, and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
-        path, upgrade = f"/exec/{self._name}/start", {"Connection": "Upgrade", "Upgrade": "tcp"}
+        path = f"/exec/{self._name}/start"
+        upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
         request = StreamingRequest(verb="POST", path=path, headers=upgrade, body=body)
         async with pause_lock.prevent_pauses(pause_folder) as is_held:
             self._stream = await podman_stream.send_request(self._podman, request)

@@ -174,7 +174,8 @@ async def _remove(context: HandlerContext, helper: str) -> None:
     Podman's option to remove anonymous volumes is not used: it would also remove an anonymous
     volume that Tutti keeps for a replica.
     """
-    path, mounts = f"/containers/{helper}", []
+    path = f"/containers/{helper}"
+    mounts = []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway
         mounts = (await call_podman(context, PodmanRequest("GET", f"{path}/json"))).json()["Mounts"]
     with suppress(EdgeError):  # `remove_stale` tries again later

@@ -19,7 +19,8 @@ from node.remote.volumes import helper_containers
 
 async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
     """Make one of this device's versions of a volume the original."""
-    request, context = call.decode_body(PromoteVolumeRequest), call.context
+    request = call.decode_body(PromoteVolumeRequest)
+    context = call.context
     renamed = request.source.volumes if request.source else {}
     for name in sorted({*renamed, *renamed.values()}):
         if not call.may_access_volume(request.deployment, name):
@@ -32,7 +33,8 @@ async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
 
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
-    request, context = call.decode_body(VolumeRequest), call.context
+    request = call.decode_body(VolumeRequest)
+    context = call.context
     inventory = await helper_containers.list_podman_volumes(context)
     is_stored = inventory.podman_volume_name(request.deployment, request.volume) in inventory.podman
     may_be_copy = not is_stored and context.has_copies()

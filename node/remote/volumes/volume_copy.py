@@ -40,7 +40,8 @@ UPLOAD_REASON = "uploaded for a restore that has not finished, so it may be inco
 
 async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the volume to the operator."""
-    request, context = call.decode_body(CopyVolumeRequest), call.context
+    request = call.decode_body(CopyVolumeRequest)
+    context = call.context
     path = await helper_containers.volume_path(context, request)
     steps = PurePosixPath(posixpath.normpath(request.path)).parts[1:]
     if path and folder_tar.is_cut_by_podman(path, steps):
@@ -53,7 +54,8 @@ async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
 
 async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the volume."""
-    request, context = call.decode_body(CopyVolumeRequest), call.context
+    request = call.decode_body(CopyVolumeRequest)
+    context = call.context
     async with helper_containers.mount_volume(context, request) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         target, folder = await files.resolve_copy_destination(request.path)
@@ -75,7 +77,8 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
 
 async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a crash-consistent archive of a volume, from a snapshot if replicas may write to it."""
-    request, context = call.decode_body(BackUpVolumeRequest), call.context
+    request = call.decode_body(BackUpVolumeRequest)
+    context = call.context
     if request.source is not None:
         assert context.copies is not None  # noqa: S101 - the daemon provides it
         async with context.copies().export(request, request.source) as exported:
@@ -97,7 +100,8 @@ async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
 
     The top folder of a volume that already has files keeps its owner and mode.
     """
-    request, context = call.decode_body(RestoreVolumeRequest), call.context
+    request = call.decode_body(RestoreVolumeRequest)
+    context = call.context
     if not request.as_new_version:
         await _extract(context, request, stream)
         return

@@ -28,7 +28,8 @@ SCAN_TIMEOUT = 10.0
 
 async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     """Send the volumes that the operator may access, including those not yet created."""
-    request, context = call.decode_body(ListVolumesRequest), call.context
+    request = call.decode_body(ListVolumesRequest)
+    context = call.context
     await helper_containers.remove_stale_helper_containers(context)
     store = context.copies() if context.copies and context.has_copies() else None
     points = await store.list_points() if store else ()

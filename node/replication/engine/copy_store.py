@@ -34,8 +34,11 @@ from node.replication.engine.operations import (
 )
 from node.replication.models import NO_SPACE, Snapshot
 
-SNAPSHOT_FILE, JOURNAL_FILE, PARTIAL_JOURNAL_FILE = "snapshot.json", "journal", "journal.partial"
-LENGTH_BYTES, CHECKSUM_BYTES = 4, 32
+SNAPSHOT_FILE = "snapshot.json"
+JOURNAL_FILE = "journal"
+PARTIAL_JOURNAL_FILE = "journal.partial"
+LENGTH_BYTES = 4
+CHECKSUM_BYTES = 32
 SNAPSHOT_PADDING = 256
 """Keeps the size of the snapshot file constant, so that overwriting it changes only its data."""
 RESERVED_BYTES = 256 * MIB
@@ -69,7 +72,8 @@ class JournalWriter:
     """Writes a journal: batches, the snapshot, each with its length, and a checksum of all."""
 
     def __init__(self, path: Path) -> None:
-        self._file, self._checksum = path.open("wb"), hashlib.sha256()
+        self._file = path.open("wb")
+        self._checksum = hashlib.sha256()
         self._path = path
         self.growth = Growth()
         self.offsets: dict[bytes, list[int]] = {}
@@ -110,7 +114,8 @@ class CopyStore:
     """The folder of one copy. Methods raise `OSError` or `StoreError`."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.data = folder, folder / DATA_FOLDER
+        self.folder = folder
+        self.data = folder / DATA_FOLDER
         self.regroup_plans = folder.parent / REGROUPS_FOLDER / folder.name
         self.snapshot: Snapshot | None = None
         """What the copy contains; None while it is incomplete."""
@@ -267,7 +272,9 @@ class CopyStore:
 
     def _apply_journal(self) -> str:
         """Apply the complete journal, or return why that failed and the copy is now incomplete."""
-        self.snapshot, snapshot, problem = None, None, ""
+        self.snapshot = None
+        snapshot = None
+        problem = ""
         files.sync_folder(self.folder)
         with (self.folder / JOURNAL_FILE).open("rb") as file:
             try:
@@ -329,7 +336,8 @@ def is_out_of_space(error: Exception) -> bool:
 
 def _replay(file: BinaryIO, folder: Path) -> Snapshot:
     """Verify a journal, apply it durably, and return its snapshot."""
-    digest, count = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    count = 0
     for record in _records(file):
         digest.update(len(record).to_bytes(LENGTH_BYTES) + record)
         count += 1

@@ -19,8 +19,10 @@ from node.replication.engine.jobs import Writer
 
 MAX_PAUSE = 2.0  # seconds
 CGROUP_ROOT = Path("/sys/fs/cgroup")
-V1_FILE, V2_FILE = "freezer.state", "cgroup.freeze"
-FREEZE, THAW = {V1_FILE: "FROZEN", V2_FILE: "1"}, {V1_FILE: "THAWED", V2_FILE: "0"}
+V1_FILE = "freezer.state"
+V2_FILE = "cgroup.freeze"
+FREEZE = {V1_FILE: "FROZEN", V2_FILE: "1"}
+THAW = {V1_FILE: "THAWED", V2_FILE: "0"}
 NOTE_PREFIX = "paused-"
 POLL_INTERVAL = 0.001
 

@@ -12,7 +12,8 @@ from node.replication.models import Snapshot, SyncMode, Unit, VolumeSpec
 
 STORE_FOLDER = ".tutti-replication"
 """Holds the copies. It is among Podman's volumes, so that a rename turns a copy into a volume."""
-DATA_FOLDER, BACKUPS_FOLDER = "data", "backups"
+DATA_FOLDER = "data"
+BACKUPS_FOLDER = "backups"
 STAGED_FOLDER = "staged"
 """Holds exports that are to become volumes. Unlike backups, they outlive the process."""
 MARKERS_FOLDER = "markers"

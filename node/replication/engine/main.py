@@ -69,7 +69,8 @@ class JobRunner:
         self._job = request.job
         self._store = store
         self._state = store.unit(request.name)
-        self._sockets, self._notes = sockets, notes
+        self._sockets = sockets
+        self._notes = notes
 
     def run(self) -> None:
         with ExitStack() as stack:
@@ -85,7 +86,8 @@ class JobRunner:
             self._reply(msgspec.structs.replace(result, snapshot=self._state.copy.store.snapshot))
 
     def _perform(self) -> JobResult:
-        job, state = self._job, self._state
+        job = self._job
+        state = self._state
         if isinstance(job, jobs.SendJob):
             with suppress(OSError):  # a device with a full disk can still send
                 files.make_folder(self._store.folder)
@@ -146,7 +148,8 @@ class JobRunner:
                 assert_never(job)
 
     def _back_up(self, job: jobs.BackupJob) -> JobResult:
-        copy, controls = self._state.copy.store, freezer.find_controls(job.writers)
+        copy = self._state.copy.store
+        controls = freezer.find_controls(job.writers)
         files.make_folder(copy.data)
         index = CopyIndex(self._store.folder)
         with ExitStack() as stack:

@@ -19,7 +19,8 @@ BLOCK_BYTES, CHUNK_BYTES, DIGEST_BYTES = 4096, MIB, 16
 """Blocks are compared one by one. A chunk is the part of a file that is read at once."""
 BATCH_MAX_BYTES = 4 * MIB
 SET_ID_BITS = 0o6000
-MAX_DEPTH, NAME_MAX_BYTES = 200, 255
+MAX_DEPTH = 200
+NAME_MAX_BYTES = 255
 ZERO_BLOCK, ZERO_DIGEST = bytes(BLOCK_BYTES), bytes(DIGEST_BYTES)
 """A block of zeros has the same digest as a hole, so sparse files stay sparse."""
 
@@ -95,7 +96,8 @@ _ZERO_HASH = hashlib.sha256(ZERO_BLOCK).digest()
 
 def block_digests(data: bytes) -> bytes:
     """Return the digests of a chunk's blocks; the last block is padded with zeros."""
-    view, sha256 = memoryview(data + ZERO_BLOCK[: -len(data) % BLOCK_BYTES]), hashlib.sha256
+    view = memoryview(data + ZERO_BLOCK[: -len(data) % BLOCK_BYTES])
+    sha256 = hashlib.sha256
     hashes = (
         sha256(view[at : at + BLOCK_BYTES]).digest() for at in range(0, len(view), BLOCK_BYTES)
     )
@@ -104,7 +106,8 @@ def block_digests(data: bytes) -> bytes:
 
 def changed_ranges(old: bytes, new: bytes) -> list[tuple[int, int]]:
     """Return the byte ranges of a chunk whose digests differ. Missing old blocks are zeros."""
-    old, ranges = old.ljust(len(new), b"\0"), list[tuple[int, int]]()
+    old = old.ljust(len(new), b"\0")
+    ranges = list[tuple[int, int]]()
     for at in range(0, len(new), DIGEST_BYTES):
         if old[at : at + DIGEST_BYTES] != new[at : at + DIGEST_BYTES]:
             start = at // DIGEST_BYTES * BLOCK_BYTES

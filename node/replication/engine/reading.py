@@ -42,7 +42,9 @@ def open_entry(
 
     Yields None if the entry is gone, or no longer has the type of ``listed``.
     """
-    kind, descriptor, target = KINDS[stat.S_IFMT(listed.st_mode)], -1, b""
+    kind = KINDS[stat.S_IFMT(listed.st_mode)]
+    descriptor = -1
+    target = b""
     try:
         if kind == "link":
             target = os.readlink(name, dir_fd=parent)

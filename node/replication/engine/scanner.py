@@ -38,7 +38,8 @@ class Settler:
 
     def __init__(self, allowed_bytes: int, wait_ns: int) -> None:
         """``wait_ns`` limits the waiting for all files and passes together."""
-        self._allowed_bytes, self._remaining_ns = allowed_bytes, wait_ns
+        self._allowed_bytes = allowed_bytes
+        self._remaining_ns = wait_ns
 
     @property
     def has_timed_out(self) -> bool:
@@ -68,9 +69,12 @@ class ScanPass:
         settler: Settler | None = None,
     ) -> None:
         """``check`` may raise to end the pass. With ``is_frozen``, nothing may write meanwhile."""
-        self._index, self._check, self._keeps_set_id = index, check, keeps_set_id
+        self._index = index
+        self._check = check
+        self._keeps_set_id = keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
-        self._settler, self._unsettled_bytes = settler, 0
+        self._settler = settler
+        self._unsettled_bytes = 0
         self._tmpfs = _tmpfs_devices()
         self.read_files = self.read_bytes = self.changed_bytes = 0
         self.omitted: dict[str, str] = {}
@@ -119,7 +123,8 @@ class ScanPass:
             if self._settler and stat.S_ISREG(status.st_mode):
                 status = self._settler.wait(descriptor, self._unsettled_bytes)
             is_settled = self._frozen_at is None and _is_old(status)
-            shape, is_changed = reading.shape_of(status, target), False
+            shape = reading.shape_of(status, target)
+            is_changed = False
             if is_settled and shape.size:
                 # Once its pages are clean, even a write through mmap changes the file's time.
                 os.fdatasync(descriptor)
@@ -155,7 +160,8 @@ class ScanPass:
             yield from self._blocks(descriptor, path, shape.size)
 
     def _blocks(self, descriptor: int, path: bytes, size: int) -> Iterator[Write]:
-        end, following = -(-size // CHUNK_BYTES), 0
+        end = -(-size // CHUNK_BYTES)
+        following = 0
         for chunk in (*reading.data_chunks(descriptor, size), end):
             punched = self._index.chunks(path, following, chunk) if following < chunk else ()
             for number in (*punched, chunk) if chunk < end else punched:
@@ -165,7 +171,8 @@ class ScanPass:
     def _chunk(self, path: bytes, chunk: int, data: bytes) -> Iterator[Write]:
         self._check()
         self.read_bytes += len(data)
-        old, new = self._index.digests(path, chunk), operations.block_digests(data)
+        old = self._index.digests(path, chunk)
+        new = operations.block_digests(data)
         if old != new:
             self._index.set_digests(path, chunk, new)
             for start, end in operations.changed_ranges(old, new):

@@ -44,7 +44,8 @@ def batches(items: Iterable[ItemT]) -> Iterator[list[ItemT]]:
         batch.append(item)
         if (size := size + operations.encoded_size(item)) >= BATCH_BYTES:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch
 
@@ -115,7 +116,9 @@ class SnapshotTaker(Struct, kw_only=True):
                 limit = f"the final scan did not finish in {freezer.MAX_PAUSE:.0f} s"
                 raise TemporaryError(f"{TOO_FAST}, or has too many files for this device: {limit}")
 
-        changes, size, scan = [], 0, self._frozen_pass(check)
+        changes = []
+        size = 0
+        scan = self._frozen_pass(check)
         for operation in scan.changes(self.volumes):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:

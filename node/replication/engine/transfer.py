@@ -66,7 +66,8 @@ class SenderState(Struct):
     def clear(self) -> None:
         if self.index is not None:
             self.index.close()
-        self.index, self.token = None, b""
+        self.index = None
+        self.token = b""
 
 
 class ReceiverState(Struct):
@@ -109,7 +110,8 @@ class Sender(Struct, kw_only=True):
             on_pause=self.on_pause,
             notes=self.notes,
         )
-        mode, is_unchanged = self.job.mode, False
+        mode = self.job.mode
+        is_unchanged = False
         if mode == "final":
             taker.finish_stopped()
         else:
@@ -126,7 +128,8 @@ class Sender(Struct, kw_only=True):
 
     def _open(self, channel: SealedChannel) -> tuple[CopyIndex, bool]:
         """Return an index of the copy, and whether the copy needs a commit even without changes."""
-        token, self.state.token = self.state.token, b""
+        token = self.state.token
+        self.state.token = b""
         is_old = seconds_since_boot() >= self.state.listed_at + VERIFY_INTERVAL
         if self.job.verify or (is_old and self.job.mode == "snapshot"):
             token = b""
@@ -174,7 +177,9 @@ def describe_error(error: Exception) -> str:
 def _receive(
     job: ReceiveJob, channel: SealedChannel, state: ReceiverState, taker: PointTaker
 ) -> JobResult:
-    store, known, state.token = state.store, state.token, b""
+    store = state.store
+    known = state.token
+    state.token = b""
     is_known = _expect(channel, OPEN)[1] == known and bool(known)
     if not (is_trusted := is_known and store.fingerprint() == state.fingerprint):
         store.recover()
@@ -196,7 +201,9 @@ def _receive(
         end = msgspec.msgpack.decode(frame[1], type=End)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot decode the end of the sync: {error}") from error
-    wall, now, taken_at = time.time(), seconds_since_boot(), None
+    wall = time.time()
+    now = seconds_since_boot()
+    taken_at = None
     if end.taken_after is None:
         store.flush()
     else:

@@ -62,7 +62,8 @@ class DocumentSync:
             case None:
                 return False
             case VersionsRequest():
-                ledger, missing = self.agent.ledger, self.agent.device.store.missing
+                ledger = self.agent.ledger
+                missing = self.agent.device.store.missing
                 streams = sync_server.newer_document_names(message.held, ledger, missing, device)
                 answer = messages.encode(VersionsReply(message.number, streams))
                 self.mesh.send_message(device, answer)
@@ -82,7 +83,8 @@ class DocumentSync:
             return b""
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
-            ledger, envelopes = self.agent.ledger, self.agent.device.store.envelopes
+            ledger = self.agent.ledger
+            envelopes = self.agent.device.store.envelopes
             self._served = (key, sync_server.build_document_batch(request, ledger, envelopes))
         return self._served[1]
 

@@ -84,7 +84,8 @@ def paginate_document_versions(
         size = len(msgspec.msgpack.encode(entry))
         if page and (size > room or len(page) == MAX_DOCUMENTS_PER_REQUEST):
             yield tuple(page)
-            page, room = [], VERSION_LIST_PAGE_BYTES
+            page = []
+            room = VERSION_LIST_PAGE_BYTES
         page.append(entry)
         room -= size
     if page:

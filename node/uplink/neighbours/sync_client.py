@@ -72,13 +72,16 @@ class SyncClient(Struct, kw_only=True):
         versions = self.held()
         if versions == self._asked and not is_due:
             return None
-        self._asked, self._asked_at = versions, now
+        self._asked = versions
+        self._asked_at = now
         others = [each for each in candidates if each not in self._silent]
         if not others:
             self._silent.clear()
             return None
-        self._peer, self._ends_at = self.rng.choice(others), now + SYNC_ROUND_TIMEOUT
-        self._pages, self._wanted = [*messages.paginate_document_versions(versions)], []
+        self._peer = self.rng.choice(others)
+        self._ends_at = now + SYNC_ROUND_TIMEOUT
+        self._pages = [*messages.paginate_document_versions(versions)]
+        self._wanted = []
         self._content.clear()
         self._ask_next()
         return self._send(now)
@@ -87,13 +90,16 @@ class SyncClient(Struct, kw_only=True):
         """Return the request to send or repeat; give up after too many tries."""
         if self._tries == MAX_TRIES or now >= self._ends_at:
             self._silent.add(self._peer)
-            self._request, self._asked_at, self.wake_at = None, -NO_DEADLINE, NO_DEADLINE
+            self._request = None
+            self._asked_at = -NO_DEADLINE
+            self.wake_at = NO_DEADLINE
             return None
         return self._send(now)
 
     def handle_reply(self, device: str, answer: VersionsReply | ChunkReply, now: float) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
-        request, bundle = self._request, b""
+        request = self._request
+        bundle = b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
         if isinstance(answer, VersionsReply) and isinstance(request, VersionsRequest):
@@ -125,7 +131,8 @@ class SyncClient(Struct, kw_only=True):
 
     def _ask_next(self) -> None:
         """Choose the next request to the neighbour, or None when the sync is complete."""
-        self._number, self._tries = self._number + 1, 0
+        self._number = self._number + 1
+        self._tries = 0
         if self._pages:
             self._request = VersionsRequest(self._number, self._pages.pop(0))
         elif self._wanted:

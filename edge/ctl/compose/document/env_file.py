@@ -55,7 +55,10 @@ class EnvFileParser:
 
         With ``is_raw``, values are not unquoted or interpolated.
         """
-        self._file, self._line, self.assigned, self._bare = file, 1, set(), {}
+        self._file = file
+        self._line = 1
+        self.assigned = set()
+        self._bare = {}
         try:
             self.scope.budget.spend(len(text))
         except TooLargeError as error:
@@ -63,7 +66,8 @@ class EnvFileParser:
         if "\r" in text.strip() and "\n" not in text.strip():
             problem = "the lines end with CR, so Docker Compose would read them as one line"
             self._warn(f"{problem}; save the file with LF line ends")
-            text, is_lenient = text.replace("\r", "\n"), True
+            text = text.replace("\r", "\n")
+            is_lenient = True
         at = counted = 0
         while (start := _end_of(_BLANK, text, at)) < len(text):
             follows_quote = at > 0 and text.find("\n", at, start) < 0
@@ -89,7 +93,9 @@ class EnvFileParser:
             if match is None or not match["name"]:
                 raise InterpolationError("cannot parse this line: write NAME=value")
             self._warn("Docker Compose rejects this line in a raw file: write NAME=value")
-            name, sign, value = match["name"], match["sign"], line[match.end() :]
+            name = match["name"]
+            sign = match["sign"]
+            value = line[match.end() :]
         if sign or name in self._outer:
             self._store(name, value if sign else self._outer[name])
         return end
@@ -99,7 +105,8 @@ class EnvFileParser:
         match = _NAME.match(text, start)
         if match is None:
             raise InterpolationError("cannot parse this line: write NAME=value")
-        name, at = match["name"], match.end()
+        name = match["name"]
+        at = match.end()
         if not _VALID_NAME.fullmatch(name):
             advice = "write letters, digits and underscores"
             self._warn(f"{quote_value(name)} is not a valid variable name: {advice}")
@@ -140,7 +147,8 @@ class EnvFileParser:
             if not is_lenient:
                 raise
             self._warn(f"{name} is not interpolated: {error}")
-            value, unset = template, ()
+            value = template
+            unset = ()
         if unset and self._lacks_only_bare_names(template):
             advice = "a name without `=` sets nothing, so write NAME=value"
             self._warn(f"{unset[0].description}, so it is empty in {name}; {advice}")

@@ -168,7 +168,9 @@ class _Expansion:
             problem = f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
             advice = 'write "${NAME}" or "${NAME:-default}", or $$ for a dollar sign'
             raise InterpolationError(f"{problem}; {advice}")
-        name, rule, word = match["name"], match["rule"] or "", match["word"]
+        name = match["name"]
+        rule = match["rule"] or ""
+        word = match["word"]
         value = self._scope.values.get(name)
         is_too_large = name in self._scope.too_large
         is_set = is_too_large or (bool(value) if ":" in rule else value is not None)

@@ -98,7 +98,8 @@ class _Builder:
         if event.anchor:
             self._anchors[event.anchor] = None  # not complete yet
         self._depth += 1
-        before, self._deepest = self._deepest, 0
+        before = self._deepest
+        self._deepest = 0
         self._check_depth(event, self._depth)
         if isinstance(event, yaml.ScalarEvent):
             node: YamlNode = ScalarNode(text=event.value, is_plain=event.implicit[0])

@@ -37,7 +37,8 @@ def _configs(service: ComposeService) -> Iterator[Translation]:
     for name, target, at in _references(service, "configs"):
         source = _definition(project.configs, name, at)
         path = target if target.startswith("/") else f"/{target}"
-        content, file = source.get("content"), source.get("file")
+        content = source.get("content")
+        file = source.get("file")
         if content is None and file is not None and _is_on_device(project, file):
             yield from _device_file(file, path, at)
             continue
@@ -165,7 +166,8 @@ def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, Y
         if entry.is_scalar:
             yield entry.text(), entry.text(), entry
             continue
-        source, target = entry.get("source"), entry.get("target")
+        source = entry.get("source")
+        target = entry.get("target")
         if source is None:
             raise entry.error("cannot mount a config or secret without a name in `source`")
         name = source.text()

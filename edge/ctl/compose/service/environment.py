@@ -66,9 +66,11 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
     entries: dict[str, YamlCursor] = {}
     for item in at.items():
         # A failed interpolation is reported when the value is used: a merge may replace it.
-        template, error = "", ""
+        template = ""
+        error = ""
         if isinstance(item.node, ScalarNode) and _LITERAL_NAME.match(item.node.text):
-            template, error = item.node.text, item.node.interpolation_error
+            template = item.node.text
+            error = item.node.interpolation_error
         name, equals, text = (template or item.text()).partition("=")
         node = ScalarNode(
             text=text,

@@ -26,7 +26,8 @@ COUNT_MAX = 64  # more than a machine has; bounds the list of names
 
 def translate_gpus(service: ComposeService) -> Iterator[Translation]:
     """Yield a ``devices`` entry for each GPU. Explicit requests take precedence over `runtime`."""
-    gpus, runtime = service.get("gpus"), service.get("runtime")
+    gpus = service.get("gpus")
+    runtime = service.get("runtime")
     reserved = service.get("deploy", "resources", "reservations", "devices")
     requests = [*(gpus.as_list() if gpus else ()), *(reserved.items() if reserved else ())]
     is_nvidia = runtime and runtime.is_scalar and runtime.text().lower() == "nvidia"
@@ -51,7 +52,8 @@ def _translate_request(request: YamlCursor) -> Iterator[Translation]:
     for key, at in request.mapping_entries().items():
         if key not in REQUEST_KEYS and not key.startswith("x-"):
             raise keys.unsupported_key_error(key, at, {}, REQUEST_KEYS)
-    driver, count = _driver(request), request.get("count")
+    driver = _driver(request)
+    count = request.get("count")
     ids = listed.as_list() if (listed := request.get("device_ids")) else ()
     if driver not in CDI_PREFIX_BY_DRIVER:
         problem = "this device request is ignored: its driver is not nvidia, amd or cdi"

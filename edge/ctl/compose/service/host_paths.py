@@ -18,7 +18,9 @@ DOCKER_VOLUME_PATTERN = re.compile(r"/var/lib/docker/volumes/([^/]+)/_data(/.+)?
 
 def translate_host_path(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate a bind mount of a path on the device."""
-    source, target, at = posixpath.normpath(mount.source), mount.target, mount.at
+    source = posixpath.normpath(mount.source)
+    target = mount.target
+    at = mount.at
     if volume := DOCKER_VOLUME_PATTERN.fullmatch(source):
         problem = f"cannot mount a part of Docker's volume {volume[1]}: devices do not run Docker"
         raise at.error(f"{problem}; use a separate volume: NAME:{target}")

@@ -36,7 +36,8 @@ def translate_local_path(service: ComposeService, mount: ComposeMount) -> Iterat
     try:
         sizes = service.project.files.list_file_sizes(name)
     except PermissionError:  # outside the project folder, as ../data is: contents unknown
-        sizes, is_outside = None, True
+        sizes = None
+        is_outside = True
     except OSError as error:
         why = error.strerror or error
         raise mount.at.invalid_value_error(f"{why}; use another path") from error

@@ -87,7 +87,8 @@ def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
     kind = mount_type(at)
     if kind not in {"bind", "volume"}:
         raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
-    source, target = at.get("source"), at.get("target")
+    source = at.get("source")
+    target = at.get("target")
     if target is not None and source is None and kind == "volume":
         return _anonymous_volume(service, target.text(), at)
     if target is None or source is None:

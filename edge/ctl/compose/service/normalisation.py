@@ -48,7 +48,8 @@ def normalise_settings(outcomes: Sequence[Translation]) -> list[Translation]:
 
 
 def _normalise(field: ManifestField) -> Iterator[Translation]:
-    key, value = str(field.path[0]), field.value
+    key = str(field.path[0])
+    value = field.value
     if (key in OPTIONAL_TEXTS and value == "") or (key == "shm_size" and value == "0GiB"):
         return
     if field.path in MAXIMUMS:
@@ -78,7 +79,8 @@ def _canonical_text(key: str, text: str) -> str:
 
 def _limited(field: ManifestField) -> Iterator[Translation]:
     """Yield a duration or count, lowered to the manifest's maximum."""
-    limit, value = MAXIMUMS[field.path], field.value
+    limit = MAXIMUMS[field.path]
+    value = field.value
     number = value if isinstance(value, int) else scalars.duration_parser(0, math.inf)(value)
     yield field if number <= limit else replace(field, value=int(limit))
     if number > limit:

@@ -86,7 +86,8 @@ def _published(service: ComposeService) -> Iterator[Translation]:
     while longest > 1 and sum(min(each.count, longest) for each in distinct) > PORTS_MAX:
         longest -= 1
     for mapping in distinct:
-        at, kept = mappings[mapping], replace(mapping, count=min(mapping.count, longest))
+        at = mappings[mapping]
+        kept = replace(mapping, count=min(mapping.count, longest))
         yield ManifestField.list_item("ports", kept, at)
         if kept != mapping:
             problem = f"only {kept.container_side} of {mapping.container_side} is published"
@@ -100,12 +101,15 @@ def _parse(at: YamlCursor) -> PortMapping:
         fields = {key: each.text() for key, each in at.mapping_entries().items() if each.is_scalar}
         if not fields.get("target"):
             raise at.error("cannot publish a port without `target`: write the container's port")
-        address, host = fields.get("host_ip", ""), fields.get("published", "")
-        inside, protocol = fields["target"], fields.get("protocol", "")
+        address = fields.get("host_ip", "")
+        host = fields.get("published", "")
+        inside = fields["target"]
+        protocol = fields.get("protocol", "")
     else:
         text, _, protocol = at.text().strip().partition("/")
         *before, inside = text.rsplit(":", 2)
-        host, address = before.pop() if before else "", "".join(before)
+        host = before.pop() if before else ""
+        address = "".join(before)
     container, count = _parse_range(inside, at)
     first, host_count = _parse_range(host or "0", at)
     # Docker uses the first free port of a host range for a single container port.
@@ -126,7 +130,8 @@ def _parse_range(text: str, at: YamlCursor) -> tuple[int, int]:
     match = _RANGE.fullmatch(text)
     if match is None:
         raise at.invalid_value_error(_ADVICE)
-    first, last = int(match[1]), int(match[2] or match[1])
+    first = int(match[1])
+    last = int(match[2] or match[1])
     if first > last:
         raise at.invalid_value_error("write the lowest port of a range first")
     return first, last - first + 1

@@ -44,7 +44,8 @@ def translate_process_settings(service: ComposeService) -> Iterator[Translation]
 
 
 def _image(service: ComposeService) -> Iterator[Translation]:
-    build, image = service.fields.get("build"), service.fields.get("image")
+    build = service.fields.get("build")
+    image = service.fields.get("image")
     if build is not None and (image is None or service.project.prefers_build):
         yield from builds.translate_build(service, build)
         return

@@ -29,8 +29,10 @@ def has_driver(declared: YamlCursor) -> bool:
 
 def translate_driver_volume(mount: ComposeMount, declared: YamlCursor) -> Iterator[Translation]:
     """Yield the host path or tmpfs that stands for a volume; raise if there is none."""
-    driver, options = _text(declared, "driver"), _options(declared)
-    kind, device = options.get("type", ""), options.get("device", "")
+    driver = _text(declared, "driver")
+    options = _options(declared)
+    kind = options.get("type", "")
+    device = options.get("device", "")
     flags = dict(each.strip().partition("=")[::2] for each in options.get("o", "").split(","))
     is_local = driver in DEFAULT_DRIVERS
     is_bind = kind in {"", "none", "bind"} or not flags.keys().isdisjoint({"bind", "rbind"})

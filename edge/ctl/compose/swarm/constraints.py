@@ -47,7 +47,9 @@ def _required_label(constraint: str, *, has_secrets: bool) -> tuple[str, str] | 
     match = _CONSTRAINT.fullmatch(constraint)
     if match is None:
         raise ValueError(SYNTAX_ADVICE)
-    attribute, is_equal, value = match[1].lower(), match[2] == "==", match[3]
+    attribute = match[1].lower()
+    is_equal = match[2] == "=="
+    value = match[3]
     if attribute == "node.platform.os":
         if (value.lower() == "linux") != is_equal:
             raise ValueError("all devices run Linux; exclude this service with --without")

@@ -100,8 +100,10 @@ def translate_stack(
 
 def _apply_job_mode(service: _Service) -> None:
     """Turn a service with a job mode into a job, and apply its ``restart_policy``."""
-    policy, table = service.deploy("restart_policy"), service.table
-    attempts, condition = text_at(policy, "max_attempts"), text_at(policy, "condition")
+    policy = service.deploy("restart_policy")
+    table = service.table
+    attempts = text_at(policy, "max_attempts")
+    condition = text_at(policy, "condition")
     if text_at(service.deploy("mode")) in JOB_MODES:
         if service.overrides("health", "hours", "reload", "replicas"):
             advice = "remove `health`, `hours`, `reload` and `replicas` from x-edge"
@@ -184,7 +186,8 @@ def _is_stateless(service: _Service) -> bool:
 
 def _uses_routing_mesh(service: _Service) -> bool:
     """Return whether all ports of a service can be published on every device of its site."""
-    published, at = service.table.get("ports"), find(service.at, "ports")
+    published = service.table.get("ports")
+    at = find(service.at, "ports")
     if not published or at is None or "run" in service.table:
         return False
     if service.overrides("publish", "ports", "network"):

@@ -70,7 +70,8 @@ def translate_rollout(
 
 def _read(at: YamlCursor | None) -> UpdateConfig:
     count = text_at(at, "parallelism")
-    monitor, delay = _seconds(find(at, "monitor")), _seconds(find(at, "delay"))
+    monitor = _seconds(find(at, "monitor"))
+    delay = _seconds(find(at, "delay"))
     return UpdateConfig(
         parallelism=min(int(count), rollout.MAX_ROLLOUT_COUNT) if is_count(count) else 1,
         bake_time=max(DEFAULT_MONITOR if monitor is None else monitor, delay or 0),

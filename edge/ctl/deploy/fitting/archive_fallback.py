@@ -18,7 +18,8 @@ from edge.units import KIB
 def without_archives(request: DeployRequest, reason: str) -> DeployRequest:
     """Return a request without large folders; ``reason`` says why they cannot go via the hub."""
     problem = f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all), and {reason}"
-    local, workloads = dict(request.local_folders), []
+    local = dict(request.local_folders)
+    workloads = []
     taken = {name for each in request.workloads for name in volumes.named_volumes(each)}
     seeded = [k for k, e in volumes.seeds_by_volume(request.workloads).items() if e.archive]
     for volume in seeded:

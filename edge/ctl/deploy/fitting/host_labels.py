@@ -25,7 +25,8 @@ def with_host_labels(
     if not named or opened.local_operator.scope.name:
         return rows
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    seen, now = opened.store.first_seen, opened.now()
+    seen = opened.store.first_seen
+    now = opened.now()
     labels = dict(rows.labels)
     for device in approval.list_enrolled_devices(opened.ledger):
         if device.name not in named or NODE_LABEL in device.labels:

@@ -23,7 +23,8 @@ def keep_volumes(
     writable = {v.source for each in before for v in each.volumes if not v.read_only}
     mounted = {(v.source, v.target) for each in before for v in each.volumes}
     old_secrets = {path for each in before for path in each.secrets.values()}
-    kept, warnings = [], []
+    kept = []
+    warnings = []
     for original in workloads:
         workload = original
         for target, mount in original.mounts.items():

@@ -12,7 +12,9 @@ from edge.placement import substitution
 
 def without_mounts(workload: Workload) -> tuple[Workload, str]:
     """Send text files as `files`. A folder with anything else becomes an empty volume."""
-    texts, volumes, losses = dict(workload.files), [*workload.volumes], []
+    texts = dict(workload.files)
+    volumes = [*workload.volumes]
+    losses = []
     secrets = workload.secrets
     for target, mount in sorted(workload.mounts.items(), key=lambda item: item[1].file is None):
         entries = _files(target, mount)

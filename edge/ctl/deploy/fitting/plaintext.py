@@ -60,7 +60,8 @@ def fall_back_to_plaintext_secrets(
     hosts = _hosts(replace(content, workloads=plain), targets)
     workloads = []
     for sealed, unsealed in zip(content.workloads, plain, strict=True):
-        names, chosen = movable[sealed.name], sealed
+        names = movable[sealed.name]
+        chosen = sealed
         if names and (obstacle := _obstacle(hosts[sealed.name], targets)):
             chosen = unsealed
             exposed = "in plain text, readable by every operator and in hub backups"
@@ -76,7 +77,8 @@ def _without_undeliverable_seeds(
     content: DeployContent, earlier: Mapping[str, Workload], targets: SecretSupport
 ) -> tuple[DeployContent, list[str]]:
     """Drop each seed whose new secrets a device cannot receive; they never become plain text."""
-    optional, workloads = content.optional_secrets, content.workloads
+    optional = content.optional_secrets
+    workloads = content.workloads
     seeded = {
         n for e in workloads for n, at in e.secrets.items() if secret_files.is_seed_target(at)
     }
@@ -120,10 +122,13 @@ def _new_secrets(workload: Workload, optional: Collection[str], old: Workload | 
 
 def _unsealed(workload: Workload, names: Collection[str], content: DeployContent) -> Workload:
     """Return a workload with the named secrets turned into plain-text variables and files."""
-    env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
+    env = dict(workload.env)
+    files = dict(workload.files)
+    secrets = {**workload.secrets}
     mounts = dict(workload.mounts)
     for name in names:
-        target, text = secrets.pop(name), content.given[name].decode()
+        target = secrets.pop(name)
+        text = content.given[name].decode()
         if target.startswith(SECRET_VARIABLE_PREFIX):
             env[target.removeprefix(SECRET_VARIABLE_PREFIX)] = text.replace("@{", "@@{")
         elif target in workload.permissions:

@@ -31,7 +31,8 @@ def fit_placements(
     fitted = []
     names_by_warning: dict[str, list[str]] = {}
     for original in workloads:
-        workload, placement = original, placements.get(original.name, SwarmPlacement())
+        workload = original
+        placement = placements.get(original.name, SwarmPlacement())
         group = workloads if is_together else (original,)
         workload, warnings = _fit_labels(workload, placement, fleet, _data_devices(group, fleet))
         for step in (_fit_global_mode, _fit_failover, _fit_routing_mesh, _fit_replicas):

@@ -39,7 +39,8 @@ def choose(file: Path | None, options: ComposeOptions) -> tuple[Path, ComposeOpt
 
 def _find(options: ComposeOptions) -> tuple[Path, ComposeOptions]:
     names = existing_names()
-    chosen, variables = "".join(names[:1]), list[str]()
+    chosen = "".join(names[:1])
+    variables = list[str]()
     if chosen != MANIFEST_NAME:
         from edge.ctl.compose import discovery  # manifests do not need it
         from edge.ctl.deploy.manifests import ProjectFolder

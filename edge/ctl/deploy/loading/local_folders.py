@@ -31,7 +31,9 @@ def read_folder(top: Path, project: Path) -> FolderContents:
     A link is copied as its target if that is in ``project``. Raises `OSError`, with `EFBIG` as soon
     as the folder is known to be too large.
     """
-    entries, skipped, size = [], [], 0
+    entries = []
+    skipped = []
+    size = 0
     for item in _walk((top,), "", project, ProtectedFiles()):
         if isinstance(item, str):
             skipped.append(item)
@@ -84,7 +86,8 @@ def _walk(
         raise OSError(EFBIG, TOO_LARGE_MESSAGE)
     for child in sorted(e for e in parents[-1].iterdir() if e.name != GIT_FOLDER):
         name = child.name.encode(errors="replace").decode()  # a signed document is UTF-8
-        path, target = prefix + name, _link_target(child) if child.is_symlink() else child
+        path = prefix + name
+        target = _link_target(child) if child.is_symlink() else child
         is_inside = (
             target is not None and target.is_relative_to(project) and target not in protected
         )

@@ -86,7 +86,8 @@ def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[
     is_all_stopped = not has_replicas(current) and any(map(is_stopped, current.workloads))
     result = []
     for workload in workloads:
-        copy, source = without_overrides(workload), by_name.get(workload.name)
+        copy = without_overrides(workload)
+        source = by_name.get(workload.name)
         is_scalable = not (copy.every or copy.scale or copy.replicate)
         if source and _read_settings(source, SCALED_LABEL) and is_scalable:
             copy = scale_workload(copy, start_workload(source).replicas)

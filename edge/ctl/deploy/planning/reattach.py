@@ -147,7 +147,8 @@ def _prepare_revision(
 
 def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:
     """Return why a replica cannot be scheduled on a device."""
-    load, deployment = Load(), draft.deployment
+    load = Load()
+    deployment = draft.deployment
     scheduling = draft.impact_input.nodes[node].scheduling
     if scheduling != "active":
         return f"the device is {scheduling}, so run `edgectl node uncordon {node}` first"

@@ -49,7 +49,8 @@ def previous_content(
 ) -> Deployment:
     """Return the revision that a default undo restores, skipping changes of overrides only."""
     kept = {row.version for row in rows if not row.deleted}
-    content, revision = _content(newest), newest
+    content = _content(newest)
+    revision = newest
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
         is_overridden = bool(overrides.summarise_overrides(revision))
@@ -145,10 +146,12 @@ def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
 
 def _with_existing_devices(rollout: Rollout, names: set[str]) -> Rollout:
     waves: list[Wave] = []
-    share, remaining = 0, set(names)
+    share = 0
+    remaining = set(names)
     for wave in rollout.waves:
         nodes = tuple(each for each in wave.nodes if each in remaining)
         if nodes or wave.share > share:
             waves.append(replace(wave, nodes=nodes))
-            share, remaining = wave.share, remaining.difference(nodes)
+            share = wave.share
+            remaining = remaining.difference(nodes)
     return replace(rollout, waves=tuple(waves))

@@ -47,7 +47,8 @@ def rollout_devices(
 
     ``places`` is the planned placement of the replicas, and ``where`` the current one.
     """
-    after, current = set(places.values()), set(where.values())
+    after = set(places.values())
+    current = set(where.values())
     used = (view for view in views if view.name in after)
     return tuple(RolloutDevice(v.name, v.site, v.labels, v.name in current) for v in used)
 

@@ -58,7 +58,8 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
-    old, workloads = inputs.old_workloads, inputs.new_workloads
+    old = inputs.old_workloads
+    workloads = inputs.new_workloads
     current = {
         change.slot: Held(node=NodeName(change.before), workload=old[change.workload])
         for change in changes
@@ -98,7 +99,8 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
 
 def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
-    remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
+    remaining = inputs.new_workloads
+    mounted = _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
     for node in inputs.nodes.values() if gone or has_new else ():

@@ -30,7 +30,8 @@ ESTIMATE_LEVEL = 1
 
 def plan_with_download_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan:
     """Return the preview with each site's download and, after a first deploy, each replica's."""
-    plan, inputs = draft.plan, draft.impact_input
+    plan = draft.plan
+    inputs = draft.impact_input
     devices = site_downloads.images_by_device(plan, inputs)
     needed = {pair for each in devices.values() for pair in (*each.wanted, *each.present)}
     local = draft.uploader.local_images if draft.uploader else {}

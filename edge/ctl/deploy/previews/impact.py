@@ -221,7 +221,9 @@ def _with_wave_and_order(inputs: ImpactInput, change: ReplicaChange) -> ReplicaC
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
-    wave, order, rollout = 0, "", inputs.rollout_settings
+    wave = 0
+    order = ""
+    rollout = inputs.rollout_settings
     if rollout is not None:
         wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
     if change.kind == "changed":
@@ -237,7 +239,8 @@ def _health_check_changed(inputs: ImpactInput, change: ReplicaChange) -> bool:
 
 def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
-    rollout, touched = inputs.rollout_settings, [each for each in plan.changes if each.wave]
+    rollout = inputs.rollout_settings
+    touched = [each for each in plan.changes if each.wave]
     if rollout is None or not touched:
         return
     rollback = f"rolls back to revision {inputs.after.fallback}"
@@ -268,7 +271,8 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, rollout = inputs.new_workloads[name], inputs.rollout_settings
+        workload = inputs.new_workloads[name]
+        rollout = inputs.rollout_settings
         unset = inputs.unset_secrets(workload)
         if unset and rollout is None:  # the hub places neither new nor old replica
             yield f"{name}: stops now, and starts when secret {join_truncated(unset)} is set"
@@ -301,7 +305,8 @@ def _extra_memory(inputs: ImpactInput, name: str) -> int:
 
     In a blue-green rollout the old replica counts as the extra one, otherwise the new replica.
     """
-    rollout, new = inputs.rollout_settings, inputs.new_workloads[name]
+    rollout = inputs.rollout_settings
+    new = inputs.new_workloads[name]
     is_blue_green = rollout is not None and strategies.get_strategy(rollout.strategy).has_two_sets
     return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
 

@@ -11,7 +11,8 @@ Deployments = Mapping[str, Deployment]
 
 def format_changes(before: Deployments, after: Deployments, name: str) -> Iterator[str]:
     """Yield a line for each permission that changes with deployment ``name``."""
-    old, new = _allowed_pairs(before, name), _allowed_pairs(after, name)
+    old = _allowed_pairs(before, name)
+    new = _allowed_pairs(after, name)
     for pairs, verb in ((new - old, "may now"), (old - new, "may no longer")):
         for collector, producer in sorted(pairs):
             yield f"{collector} {verb} read the logs of {producer}"

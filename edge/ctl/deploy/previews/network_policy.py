@@ -45,7 +45,8 @@ def diff_connections(
     before: Deployments, after: Deployments, name: str
 ) -> tuple[NetworkPolicyChange, ...]:
     """Return the allowed connections that deploying ``name`` adds, keeps and removes."""
-    old, new = _allowed_calls(before, name), _allowed_calls(after, name)
+    old = _allowed_calls(before, name)
+    new = _allowed_calls(after, name)
     return tuple(
         NetworkPolicyChange(caller=caller, service=service, ports=ports, kind=kind)
         for caller, service in sorted(old.keys() | new.keys())

@@ -179,7 +179,8 @@ def _changes(
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
         name = workload_of(slot)
-        node, current = placed.places.get(slot, ""), where.get(slot, "")
+        node = placed.places.get(slot, "")
+        current = where.get(slot, "")
         if not node and slot in unplaced:
             continue  # explained in `unplaced`
         kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(name)))

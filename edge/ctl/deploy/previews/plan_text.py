@@ -83,7 +83,8 @@ def _field(field: FieldDiff) -> str:
 
 
 def _change(change: ReplicaChange) -> str:
-    symbol, where = CHANGE_SYMBOLS[change.kind], _location(change.before, change.node)
+    symbol = CHANGE_SYMBOLS[change.kind]
+    where = _location(change.before, change.node)
     line = f"  {symbol} {change.kind:9} {replica_of(change.slot):20} {where}"
     how = ", ".join(_details(change))
     return f"{line}  {how}" if how else line

@@ -69,7 +69,8 @@ def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[
 def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -> Iterator[str]:
     unit = data_moves.replicated_workloads(deployment, workload)
     written = sorted({name for each in unit for name in volumes.writable_mount_sources(each)})
-    every, standbys = format_duration(settings.every), pluralise(settings.copies, "other device")
+    every = format_duration(settings.every)
+    standbys = pluralise(settings.copies, "other device")
     copied = f"copies {join_truncated(written)} to {standbys} every {every}"
     if workload.failover == "none":
         command = f"edgectl volumes promote {deployment.name}/{min(written, default='VOLUME')}@NODE"
@@ -147,7 +148,8 @@ def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
 
     That also happens when the one workload of a `together` group that sets `replicate` is stopped.
     """
-    before, after = inputs.before, inputs.after
+    before = inputs.before
+    after = inputs.after
     for workload in after.workloads:
         old = inputs.old_workloads.get(workload.name)
         is_running = workload.run is None and bool(workload.every or workload.replicas)

@@ -32,7 +32,9 @@ def add_seed_notes(
     changed_secrets: Collection[str],
 ) -> DeployPlan:
     """Return the preview with each seed's files, and a warning if a volume will not have them."""
-    after, notes, warnings = inputs.after, [], []
+    after = inputs.after
+    notes = []
+    warnings = []
     seeds = volumes.seeds_by_volume(after.workloads)
     for volume, source in sorted(local.items()):
         digests = _seed_digests_by_device(plan, inputs, volume)
@@ -93,7 +95,8 @@ def _outgrown_mount_refusal(
         )
     # An existing volume does not help, as its age is unknown. For the same reason, the command
     # has no --merge and so refuses a volume that has files.
-    named, nodes = f"{volume[:MAX_VOLUME_STEM]}-{plan.version}", [*digests] or ["NODE"]
+    named = f"{volume[:MAX_VOLUME_STEM]}-{plan.version}"
+    nodes = [*digests] or ["NODE"]
     target = f"volume/{plan.name}/{named}@{nodes[0]}:/"
     command = shlex.join((*COPY_COMMAND, "--archive", source.path, target))
     return (
