@@ -86,7 +86,7 @@ def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
 
 
 def compute_changes(  # noqa: PLR0913 - four are flags
-    opened: Fleet,
+    fleet: Fleet,
     folder: ManifestFolder,
     *,
     is_pruned: bool = False,
@@ -95,16 +95,16 @@ def compute_changes(  # noqa: PLR0913 - four are flags
     is_as_written: bool = False,
 ) -> ChangeSet:
     """Return the changes that would make the fleet match a folder."""
-    fleet = opened.context.fleet
-    fleet_file.check_target_fleet(folder.fleet, fleet, file=folder.path)
+    fleet_name = fleet.context.fleet
+    fleet_file.check_target_fleet(folder.fleet, fleet_name, file=folder.path)
     if is_pruned and not folder.fleet.set:
         problem = "cannot prune: this folder has no set name to mark its deployments"
         advice = f'write set = "shops" into its {fleet_file.FLEET_FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
-    lookups = [images.ManifestImages(opened, each) for each in folder.manifests]
-    opened.sync_trust()
+    lookups = [images.ManifestImages(fleet, each) for each in folder.manifests]
+    fleet.sync_trust()
     rows = planner.fetch_deploy_state(
-        opened, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
+        fleet, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     can_approve = is_yes or is_dry or sys.stdin.isatty()
@@ -112,29 +112,29 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         replace(_request(parsed, lookup, rows, folder.fleet.set), is_as_written=is_as_written)
         for parsed, lookup in zip(folder.manifests, lookups, strict=True)
     ]
-    rows = manifests.with_constraint_labels(opened, rows, requests, can_approve=can_approve)
-    nodes = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
-    new_voters = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
+    rows = manifests.with_constraint_labels(fleet, rows, requests, can_approve=can_approve)
+    nodes = approval_prompt.device_label_updates(fleet, rows, is_yes=is_yes or is_dry)
+    new_voters = tuple(voter_changes.plan_voter_changes(fleet, rows.voters, rows.nodes, nodes))
     drafts = []
     for request in requests:
-        draft = manifests.prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+        draft = manifests.prepare_from_request(fleet, request, rows, is_dry=is_dry, is_yes=is_yes)
         drafts.append(draft)
-    pruned = _pruned(opened, folder) if is_pruned else ()
+    pruned = _pruned(fleet, folder) if is_pruned else ()
     return ChangeSet(
         drafts=tuple(drafts),
         nodes=nodes,
         voter_changes=new_voters,
         deletions=pruned,
-        unfinished=tuple(each.plan.name for each in drafts if is_unfinished(opened, each, rows)),
+        unfinished=tuple(each.plan.name for each in drafts if is_unfinished(fleet, each, rows)),
     )
 
 
-def is_unfinished(opened: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
+def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
     """Return whether an online device is still updating to an unchanged revision."""
     replicas = (row for row in rows.replicas if row.deployment == draft.plan.name)
     if draft.plan.is_new_version or not any(row.revision < row.wanted for row in replicas):
         return False
-    rollout, _ = opened.hub.get_rollout_status(draft.plan.name)
+    rollout, _ = fleet.hub.get_rollout_status(draft.plan.name)
     if rollout is None or rollout.phase == "waiting" or outcome.is_paused_by_operator(rollout):
         return False
     outdated = outcome.outdated_replicas(rollout)
@@ -142,7 +142,7 @@ def is_unfinished(opened: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bo
     if window is None:
         return bool(outdated)
     # A device that receives its assignment too late waits for the next window, without a reason.
-    return any(each.reason or windows.is_open(window, opened.now(), each.node) for each in outdated)
+    return any(each.reason or windows.is_open(window, fleet.now(), each.node) for each in outdated)
 
 
 def _request(
@@ -153,10 +153,10 @@ def _request(
     return replace(request, uploader=lookup.uploader, image_lookup=lookup)
 
 
-def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
+def _pruned(fleet: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
     """Return deletion records for this folder's deployments whose manifests were removed."""
     in_folder = {each.name for each in folder.manifests}
-    known = opened.ledger.deployments
+    known = fleet.ledger.deployments
     set_name = folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
     if signed and signed.isdisjoint(in_folder):
@@ -169,7 +169,7 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
         if (name := syntax.to_manifest_name(file.partition(".")[0])) in signed - in_folder:
             problem = f"cannot delete {name}: {file} exists but is not a Compose file"
             raise ConfigError(f"{problem}; fix it, or remove it from {folder.path}")
-    return tuple(map(opened.build_deployment_tombstone, sorted(signed - in_folder)))
+    return tuple(map(fleet.build_deployment_tombstone, sorted(signed - in_folder)))
 
 
 def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
@@ -226,7 +226,7 @@ def confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
         raise CommandExit(ExitCode.FAILURE, f"cannot delete {names}: confirm with --yes")
 
 
-def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> None:
+def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> None:
     """Sign all changes and submit them to the hub in one request.
 
     Device labels go first, because scheduling uses them. A document that several manifests need is
@@ -235,27 +235,27 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     """
     time_limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     for draft in change.drafts:
-        submission.upload_images(opened, draft)
+        submission.upload_images(fleet, draft)
     documents: list[Document] = [*change.nodes]
     for voter_change in change.voter_changes:
-        voter_changes.wait_for_voter_majority(opened, voter_change.site, time_limit)
-        documents.append(next_voter_list_document(opened, voter_change.site, voter_change.steps[0]))
+        voter_changes.wait_for_voter_majority(fleet, voter_change.site, time_limit)
+        documents.append(next_voter_list_document(fleet, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += [draft.deployment] if draft.plan.is_new_version else []
-    _submit_and_report(opened, (*documents, *change.deletions))
+    _submit_and_report(fleet, (*documents, *change.deletions))
     for voter_change in change.voter_changes:
-        voter_changes.submit_remaining_steps(opened, voter_change, time_limit)
+        voter_changes.submit_remaining_steps(fleet, voter_change, time_limit)
 
 
-def _submit_and_report(opened: Fleet, documents: Sequence[Document]) -> None:
+def _submit_and_report(fleet: Fleet, documents: Sequence[Document]) -> None:
     """Submit documents, and print the devices that they approve and the secrets that they send."""
-    names = {device: each.member.name for device, each in opened.ledger.members.items()}
+    names = {device: each.member.name for device, each in fleet.ledger.members.items()}
     devices = (each.device for each in documents if isinstance(each, Node))
-    scopes_before = {device: trust.approvers(opened.ledger, device) for device in devices}
-    submission.submit_without_duplicates(opened, documents)
+    scopes_before = {device: trust.approvers(fleet.ledger, device) for device in devices}
+    submission.submit_without_duplicates(fleet, documents)
     for device, scopes in scopes_before.items():
-        if trust.approvers(opened.ledger, device) - scopes:
+        if trust.approvers(fleet.ledger, device) - scopes:
             terminal.print_message(f"approved {names[device]} ({device})")
     recipients: dict[str, set[str]] = {}
     for secret in _device_secrets(documents):
@@ -265,7 +265,7 @@ def _submit_and_report(opened: Fleet, documents: Sequence[Document]) -> None:
 
 
 def watch_deployments(
-    opened: Fleet, drafts: Sequence[PreparedDeploy], timeout: float | None, *, allow_unplaced: bool
+    fleet: Fleet, drafts: Sequence[PreparedDeploy], timeout: float | None, *, allow_unplaced: bool
 ) -> None:
     """Watch each deployment until its rollout finishes; then raise if any of them failed."""
     failed: list[CommandExit] = []
@@ -274,7 +274,7 @@ def watch_deployments(
             retry = outcome.retry_command(draft.plan.name, draft.plan.version)
             terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
         try:
-            rotation_watch.wait_for_deploy(opened, draft, timeout, allow_unplaced=allow_unplaced)
+            rotation_watch.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
         except CommandExit as error:
             if error.code == ExitCode.INTERRUPTED:
                 raise

@@ -14,19 +14,19 @@ from edge.documents import Deployment
 from edge.errors import ConfigError
 
 
-def pin_images(opened: Fleet, path: Path) -> ImagePins:
+def pin_images(fleet: Fleet, path: Path) -> ImagePins:
     """Write the image digests that staging runs to a folder's ``images.lock``; return them.
 
-    ``opened`` is the staging fleet.
+    ``fleet`` is the staging fleet.
     """
     target = folder.read_unpinned_folder(path)
     if not target.fleet.images_from:
         advice = f'write images_from = "../staging" into its {fleet_file.FLEET_FILE_NAME}'
         raise ConfigError(f"cannot find the staging folder for {path}: {advice}")
     source = folder.read_unpinned_folder(path / target.fleet.images_from)
-    fleet_file.check_target_fleet(source.fleet, opened.context.fleet, file=source.path)
-    opened.refresh_keys_and_documents("deployment/")
-    staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
+    fleet_file.check_target_fleet(source.fleet, fleet.context.fleet, file=source.path)
+    fleet.refresh_keys_and_documents("deployment/")
+    staged = [_require_healthy(fleet, source, each.name) for each in source.manifests]
     digests = pins.staging_digests(target.manifests, staged)
     builds = build_pins.collect_builds(target.manifests, (w for e in staged for w in e.workloads))
     folder.write_lock_file(path, digests, builds, build_pins.collect_settings(target.manifests, {}))
@@ -34,22 +34,22 @@ def pin_images(opened: Fleet, path: Path) -> ImagePins:
     return {**digests, **{each.reference: each.digest for each in built}}
 
 
-def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deployment:
+def _require_healthy(fleet: Fleet, source: ManifestFolder, name: str) -> Deployment:
     """Return the signed deployment; raise unless it is healthy everywhere."""
-    deployment = opened.ledger.deployments.get(name)
+    deployment = fleet.ledger.deployments.get(name)
     problem = f"cannot pin the images of staging deployment {name}"
     if deployment is None or source.fleet.set not in {"", deployment.set}:
-        where = f"fleet {opened.context.fleet!r}"
+        where = f"fleet {fleet.context.fleet!r}"
         raise not_found(f"{problem}: {source.path} was not applied to {where}")
-    if not _is_healthy(opened, deployment):
+    if not _is_healthy(fleet, deployment):
         why = f"revision {deployment.version} is not healthy everywhere"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: {why}; see `edgectl ps {name}`")
     return deployment
 
 
-def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
+def _is_healthy(fleet: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
-    hub = opened.hub
+    hub = fleet.hub
     name = deployment.name
     now, _ = watch.all_at_once_rollout_poller(hub, name, deployment.workloads)("", 0.0)
     waves = hub.get_rollout_status(name)[0] if watch.has_staged_rollout(deployment) else now

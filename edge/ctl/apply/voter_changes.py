@@ -30,7 +30,7 @@ class VoterChange(Struct, frozen=True, kw_only=True):
 
 
 def plan_voter_changes(
-    opened: Fleet,
+    fleet: Fleet,
     wanted: Mapping[str, tuple[str, ...]],
     rows: Sequence[NodeRow],
     approvals: Sequence[Node],
@@ -41,9 +41,9 @@ def plan_voter_changes(
     """
     if not wanted:
         return
-    opened.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
-    opened.print_warnings()
-    ledger = opened.ledger
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
+    fleet.print_warnings()
+    ledger = fleet.ledger
     new = {each.device for each in approvals if each.approval_mark is None}
     enrolled = approval.list_enrolled_devices(ledger)
     approved = [each for each in enrolled if each.id in new or ledger.may_run(each.id)]
@@ -55,14 +55,14 @@ def plan_voter_changes(
         steps = voters.voter_transition_steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
-        if not authority.scope_covers_device(opened.local_operator.scope, site, {}):
+        if not authority.scope_covers_device(fleet.local_operator.scope, site, {}):
             problem = f"cannot set the voters of site {site!r}: it is outside your permissions"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         before = voter_status.site_voter_status(ledger, site).voters
         yield VoterChange(site=site, before=before, after=names, steps=steps)
 
 
-def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
+def wait_for_voter_majority(fleet: Fleet, site: str, timeout: float) -> None:
     """Wait until a majority of a site's quorum members has the current list of members.
 
     Only then is it safe to sign the next change to that list.
@@ -70,7 +70,7 @@ def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
     deadline = time.monotonic() + timeout
     last_reason = ""
     while why := voter_status.voter_change_wait_reason(
-        voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
+        voter_status.site_voter_status(fleet.ledger, site, fleet.hub.nodes())
     ):
         if time.monotonic() > deadline:
             problem = f"cannot change the quorum voters of site {site!r} yet: {why}"
@@ -81,13 +81,13 @@ def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def submit_remaining_steps(opened: Fleet, change: VoterChange, timeout: float) -> None:
+def submit_remaining_steps(fleet: Fleet, change: VoterChange, timeout: float) -> None:
     """Submit the remaining changes to a site's lease quorum members, one at a time.
 
     Each change waits until a majority of the members has received the previous one.
     """
     for step in change.steps[1:]:
-        wait_for_voter_majority(opened, change.site, timeout)
-        opened.submit(initial_voters.next_voter_list_document(opened, change.site, step))
-    status = voter_status.site_voter_status(opened.ledger, change.site)
+        wait_for_voter_majority(fleet, change.site, timeout)
+        fleet.submit(initial_voters.next_voter_list_document(fleet, change.site, step))
+    status = voter_status.site_voter_status(fleet.ledger, change.site)
     terminal.print_message(voter_status.describe_quorum(status))

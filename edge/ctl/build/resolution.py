@@ -33,15 +33,15 @@ MACHINE_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v
 class LocalImages:
     """The images on this machine that an upload can read."""
 
-    def __init__(self, opened: Fleet) -> None:
-        self._opened = opened
+    def __init__(self, fleet: Fleet) -> None:
+        self._fleet = fleet
         self.local_images: dict[str, LocalImage] = {}
         """The images that were built or found, by image ID."""
 
     @cached_property
     def engine(self) -> Engine:
         """The container engine, which is looked for on first use."""
-        registries = base_registries.registries_conf(self._opened.context, os.environ)
+        registries = base_registries.registries_conf(self._fleet.context, os.environ)
         records = contexts.home_folder() / CACHE_RECORDS_FOLDER
         builder = engine.find_engine(os.environ)
         return replace(builder, registries_conf=registries, cache_records=records)
@@ -58,9 +58,9 @@ class ImageBuilder(LocalImages):
     """Builds or finds the images of one manifest. It uploads nothing."""
 
     def __init__(
-        self, opened: Fleet, parsed: Manifest, nodes: Sequence[NodeRow], labels: ExtraLabels
+        self, fleet: Fleet, parsed: Manifest, nodes: Sequence[NodeRow], labels: ExtraLabels
     ) -> None:
-        super().__init__(opened)
+        super().__init__(fleet)
         self._manifest = parsed
         self._nodes = nodes
         self._labels = labels
@@ -71,7 +71,7 @@ class ImageBuilder(LocalImages):
         drafts = [each for each in self._manifest.workloads if name in {each.image, each.disk}]
         draft = next((each for each in drafts if each.build), drafts[0])
         reference = manifest.reference(name)
-        for deployment in self._opened.ledger.deployments.values() if reference.digest else ():
+        for deployment in self._fleet.ledger.deployments.values() if reference.digest else ():
             for image, _ in hub_images.stored_platforms(deployment.workloads).values():
                 digest = hub_images.make_image(reference, image.platforms).digest
                 if (image.reference, digest) == (reference.name, reference.digest):
@@ -88,7 +88,7 @@ class ImageBuilder(LocalImages):
                 variants = self._find(name, self._architectures(drafts))
         except (ConfigError, ImageError) as error:
             raise manifest.image_error(self._manifest, name, str(error)) from error
-        before = self._opened.ledger.deployments.get(self._manifest.name)
+        before = self._fleet.ledger.deployments.get(self._manifest.name)
         deployed = origins.manifest_images(before)
         image = hub_images.make_image(reference, variants)
         kept = hub_images.keep_deployed(image, deployed)
@@ -96,7 +96,7 @@ class ImageBuilder(LocalImages):
 
     def _is_stored(self, image: Image) -> bool:
         image_ids = {each.image_id for each in image.platforms}
-        with closing(self._opened.hub.new_blob_client()) as hub:
+        with closing(self._fleet.hub.new_blob_client()) as hub:
             return image_ids <= {*hub.query(images=image_ids).images}
 
     def apply_via_hub(self, workloads: tuple[Workload, ...]) -> tuple[Workload, ...]:
@@ -113,7 +113,7 @@ class ImageBuilder(LocalImages):
                 hub_images.eligible_devices([e], self._nodes, self._labels) for e in workloads
             )
             old = sorted({e.name for group in devices for e in group if hub_images.is_outdated(e)})
-            if self._opened.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+            if self._fleet.hub.info().schema < hub_images.ON_HUB_SCHEMA:
                 old.insert(0, "the hub")
             if old:
                 problem = f"Tutti on {join_truncated(old)} is too old for `via_hub`"
@@ -123,7 +123,7 @@ class ImageBuilder(LocalImages):
         return tuple(hub_images.with_via_hub(e) if e.name in wanted else e for e in workloads)
 
     def _check_hub(self, name: str) -> None:
-        if self._opened.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+        if self._fleet.hub.info().schema < hub_images.ON_HUB_SCHEMA:
             advice = "upgrade the hub, or push the image to a registry and name it in `image`"
             raise ConfigError(f"cannot deploy {name}: the hub is too old to store images; {advice}")
 

@@ -29,9 +29,9 @@ class ImageUploader:
     """Finds a manifest's images on this machine or in their registries, and uploads them."""
 
     def __init__(
-        self, opened: Fleet, builder: LocalImages, resolver: ImageResolver, logins: Logins
+        self, fleet: Fleet, builder: LocalImages, resolver: ImageResolver, logins: Logins
     ) -> None:
-        self._opened = opened
+        self._fleet = fleet
         self._builder = builder
         self._resolver = resolver
         self._logins = logins
@@ -43,7 +43,7 @@ class ImageUploader:
         """Cache the configurations of images without a registry, for their ports and volumes."""
         cache = self._resolver.cache
         needed = hub_images.stored_platforms(workloads)
-        with closing(self._opened.hub.new_blob_client()) as hub:
+        with closing(self._fleet.hub.new_blob_client()) as hub:
             for image_id, (image, _) in (hub_images.stored_platforms(deployed) | needed).items():
                 is_program = not image.reference.startswith(ARCHIVE_PREFIX)
                 if not is_program or not hub_images.has_no_registry(image) or cache.get(image_id):
@@ -66,7 +66,7 @@ class ImageUploader:
         wanted, old = map(hub_images.stored_platforms, (workloads, deployed))
         if not wanted:
             return
-        with closing(self._opened.hub.new_blob_client()) as hub:
+        with closing(self._fleet.hub.new_blob_client()) as hub:
             stored = hub.query(images=wanted, verify=verify).images
             for image, platform in (pair for key, pair in wanted.items() if key not in stored):
                 variant = (image.reference, platform.architecture)
@@ -95,9 +95,9 @@ class ImageUploader:
         current = hub_images.stored_platforms(deployed)
         restored = []
         lost = []
-        with closing(self._opened.hub.new_blob_client()) as hub:
+        with closing(self._fleet.hub.new_blob_client()) as hub:
             hub.query(images=current.keys() - self.local_images.keys(), verify=True)
-            for row in self._opened.hub.get_image_store().images:
+            for row in self._fleet.hub.get_image_store().images:
                 if row.stored or all(each.deployment != name for each in row.used_by):
                     continue
                 pair = current.get(row.image_id)
@@ -117,7 +117,7 @@ class ImageUploader:
 
     def _signed_image_ids(self, name: str) -> set[str]:
         """Return the hub images of verified revisions. The hub must not choose what is uploaded."""
-        history = old_revisions.fetch_history(self._opened, name, self._opened.hub.revisions(name))
+        history = old_revisions.fetch_history(self._fleet, name, self._fleet.hub.revisions(name))
         return {key for each in history for key in hub_images.stored_platforms(each.workloads)}
 
     def _load(self, image: Image, platform: PlatformImage, hub: BlobClient) -> LocalImage:
@@ -196,10 +196,10 @@ def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
         terminal.print_message(f"warning: {problem}; see `edgectl doctor`")
 
 
-def warn_about_missing_images(opened: Fleet, workloads: Sequence[Workload]) -> None:
+def warn_about_missing_images(fleet: Fleet, workloads: Sequence[Workload]) -> None:
     """Warn about images that the hub lost. A rollback goes ahead, as devices may have them."""
     wanted = hub_images.stored_platforms(workloads)
-    with suppress(EdgeError), closing(opened.hub.new_blob_client()) as hub:
+    with suppress(EdgeError), closing(fleet.hub.new_blob_client()) as hub:
         stored = hub.query(images=wanted).images
         for name in sorted({e.reference for key, (e, _) in wanted.items() if key not in stored}):
             problem = f"the hub no longer has {name}, so a device that lacks it may not start it"

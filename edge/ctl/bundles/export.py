@@ -34,16 +34,16 @@ class ExportResult(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...]
 
 
-def export_bundle(opened: Fleet, site: str, root: Path) -> ExportResult:
+def export_bundle(fleet: Fleet, site: str, root: Path) -> ExportResult:
     """Write a bundle into ``root``. If that fails, an earlier bundle there stays usable."""
-    opened.sync_trust()
-    with writer.create_bundle(root, opened.context.fleet, site) as bundle:
-        content = opened.hub.export_site(site)
-        opened.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
+    fleet.sync_trust()
+    with writer.create_bundle(root, fleet.context.fleet, site) as bundle:
+        content = fleet.hub.export_site(site)
+        fleet.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
         for device in content.devices:
-            seal_key = _seal_key(opened, site, device)
+            seal_key = _seal_key(fleet, site, device)
             bundle.add_device(device.device, seal_key, _batches(content, device))
-        warnings = (*content.warnings, *_add_images(opened, bundle, site, content))
+        warnings = (*content.warnings, *_add_images(fleet, bundle, site, content))
     return ExportResult(
         site=site,
         folder=str(bundle.folder),
@@ -54,8 +54,8 @@ def export_bundle(opened: Fleet, site: str, root: Path) -> ExportResult:
     )
 
 
-def _seal_key(opened: Fleet, site: str, device: ExportedDevice) -> str:
-    ledger = opened.ledger
+def _seal_key(fleet: Fleet, site: str, device: ExportedDevice) -> str:
+    ledger = fleet.ledger
     enrolled = ledger.members.get(device.device)
     is_member = ledger.may_run(device.device) and ledger.site_of(device.device) == site
     if enrolled is None or not is_member or ledger.is_revoked(device.device):
@@ -72,14 +72,14 @@ def _batches(content: SiteExport, device: ExportedDevice) -> list[bytes]:
 
 
 def _add_images(
-    opened: Fleet, bundle: BundleWriter, site: str, content: SiteExport
+    fleet: Fleet, bundle: BundleWriter, site: str, content: SiteExport
 ) -> Iterator[str]:
     """Add the images; yield a warning for each that is missing but only needed for a rollback."""
     architectures = sorted({each.architecture for each in content.devices})
-    with closing(ImageCopier(opened, bundle)) as copier:
+    with closing(ImageCopier(fleet, bundle)) as copier:
         for entry in content.workloads:
             try:
-                workloads = _workloads(opened, entry.deployment, entry.revision)
+                workloads = _workloads(fleet, entry.deployment, entry.revision)
                 images = _images(workloads, entry.workload, site, architectures)
                 for image, platform, repository in images:
                     copier.add_image(image, platform, repository)
@@ -90,15 +90,15 @@ def _add_images(
                 yield f"{name}: devices may be unable to roll back to {entry.revision}: {error}"
 
 
-def _workloads(opened: Fleet, name: str, revision: int) -> tuple[Workload, ...]:
-    newest = opened.ledger.deployments.get(name)
+def _workloads(fleet: Fleet, name: str, revision: int) -> tuple[Workload, ...]:
+    newest = fleet.ledger.deployments.get(name)
     if newest is None or revision > newest.version:
         problem = f"cannot export revision {revision} of {name!r}: it was deleted or is not trusted"
         raise TrustError("wrong-version", f"{problem}; run the command again")
     if revision == newest.version:
         return newest.workloads
-    rows = opened.hub.revisions(name)
-    return old_revisions.fetch_revision(opened, newest, revision, rows).workloads
+    rows = fleet.hub.revisions(name)
+    return old_revisions.fetch_revision(fleet, newest, revision, rows).workloads
 
 
 def _images(

@@ -26,10 +26,10 @@ ReadPieces = Callable[[Layer], Iterator[bytes]]
 class ImageCopier:
     """Adds images to a bundle; a layer that several images share is added once."""
 
-    def __init__(self, opened: Fleet, bundle: BundleWriter) -> None:
-        self._opened = opened
+    def __init__(self, fleet: Fleet, bundle: BundleWriter) -> None:
+        self._fleet = fleet
         self._bundle = bundle
-        self._hub = opened.hub.new_blob_client()
+        self._hub = fleet.hub.new_blob_client()
 
     def close(self) -> None:
         """Close the connection to the hub's store."""
@@ -53,9 +53,9 @@ class ImageCopier:
         elif hub_images.has_no_registry(image):
             raise ImageError(f"cannot export {name}: the hub does not have it; {PUSH_ADVICE}")
         else:
-            registry_logins.fetch_logins(self._opened, [image.reference])
-            logins = registry_logins.decrypt_logins(self._opened)
-            resolver = images.image_resolver(self._opened)
+            registry_logins.fetch_logins(self._fleet, [image.reference])
+            logins = registry_logins.decrypt_logins(self._fleet)
+            resolver = images.image_resolver(self._fleet)
             local = registry_copy.download(resolver, logins, image.reference, platform)
             for layer in local.index.layers:
                 if repository and layer.digest in catalog.layers:

@@ -247,9 +247,9 @@ def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
 
 def _unsealed_secrets(holders: SecretEligibility) -> dict[str, tuple[str, ...]]:
     """Map each secret to the devices that need it but lack its newest version or are denied it."""
-    ledger = holders.opened.ledger
+    ledger = holders.fleet.ledger
     unsealed: dict[str, tuple[str, ...]] = {}
-    for deployment in holders.opened.permitted_deployments():
+    for deployment in holders.fleet.permitted_deployments():
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
@@ -268,6 +268,6 @@ def _unapproved_devices(holders: SecretEligibility) -> dict[str, frozenset[str]]
         deployment.name: frozenset(
             each.name for each in devices if holders.needs_approval(each, deployment.scope)
         )
-        for deployment in holders.opened.permitted_deployments()
+        for deployment in holders.fleet.permitted_deployments()
         if recipients.secret_names(deployment)
     }

@@ -234,7 +234,7 @@ class ProjectFolder:
 
 
 def prepare_from_file(
-    opened: Fleet,
+    fleet: Fleet,
     file: Path,
     options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
     *,
@@ -242,13 +242,13 @@ def prepare_from_file(
     is_yes: bool = False,
 ) -> PreparedDeploy:
     """Load a manifest, resolve its images to digests, and preview the deploy."""
-    options = deployed_reading.with_lookup(opened, options)
+    options = deployed_reading.with_lookup(fleet, options)
     parsed = load_manifest(file, options)
-    return prepare_from_manifest(opened, parsed, options, is_dry=is_dry, is_yes=is_yes)
+    return prepare_from_manifest(fleet, parsed, options, is_dry=is_dry, is_yes=is_yes)
 
 
 def prepare_from_manifest(  # noqa: PLR0913 - three are flags
-    opened: Fleet,
+    fleet: Fleet,
     parsed: Manifest,
     options: ComposeOptions,
     *,
@@ -257,9 +257,9 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
     is_temporary: bool = False,
 ) -> PreparedDeploy:
     """Resolve a manifest's images and preview the deploy; hub and registries answer in parallel."""
-    lookup = ManifestImages(opened, parsed)
+    lookup = ManifestImages(fleet, parsed)
     templates = [each.template for each in parsed.workloads]
-    rows = planner.fetch_fleet_state(opened, parsed.name, templates)
+    rows = planner.fetch_fleet_state(fleet, parsed.name, templates)
     approvals: tuple[Node, ...] = ()
     if options.node:
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
@@ -269,57 +269,57 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
     request = replace(request, can_retry=True, uploader=lookup.uploader, image_lookup=lookup)
     request = replace(request, is_as_written=options.is_as_written or is_temporary)
     if is_temporary and not downgrade.is_forced(os.environ):
-        is_readable = not _outdated_machines(opened, request, rows)
+        is_readable = not _outdated_machines(fleet, request, rows)
         request = replace(request, is_temporary=is_readable)
-    rows = with_constraint_labels(opened, rows, [request], can_approve=can_approve)
+    rows = with_constraint_labels(fleet, rows, [request], can_approve=can_approve)
     if rows.labels:
         from edge.ctl.secrets import approval_prompt  # rarely needed
 
-        approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
-    draft = prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+        approvals = approval_prompt.device_label_updates(fleet, rows, is_yes=is_yes or is_dry)
+    draft = prepare_from_request(fleet, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
 
 
 def with_constraint_labels(
-    opened: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, can_approve: bool
+    fleet: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, can_approve: bool
 ) -> FleetStatus:
     """Request a label for each device that a ``node.hostname`` constraint in force names."""
-    proposed = host_labels.with_host_labels(opened, rows, requests, can_approve=can_approve)
+    proposed = host_labels.with_host_labels(fleet, rows, requests, can_approve=can_approve)
     if proposed.labels == rows.labels:
         return rows
-    fitted = (_fit_compose_to_fleet(opened, each, proposed)[0] for each in requests)
+    fitted = (_fit_compose_to_fleet(fleet, each, proposed)[0] for each in requests)
     workloads = (workload for request in fitted for workload in request.workloads)
     return host_labels.without_unused_labels(proposed, rows, workloads)
 
 
 def prepare_from_request(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
-    request, undecided = _keep_releases_and_scope(opened, request, is_dry=is_dry)
-    can_query = not is_dry or opened.is_key_unlocked
-    request, fitted = _fit_compose_to_fleet(opened, request, rows, can_query=can_query)
-    request = _without_unsupported_archives(opened, request, rows)
+    request, undecided = _keep_releases_and_scope(fleet, request, is_dry=is_dry)
+    can_query = not is_dry or fleet.is_key_unlocked
+    request, fitted = _fit_compose_to_fleet(fleet, request, rows, can_query=can_query)
+    request = _without_unsupported_archives(fleet, request, rows)
     if downgrade.is_forced(os.environ):
         request = downgrade_on_request(request)
     else:
-        request = _downgrade_for_old_machines(opened, request, rows)
-    request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    request, reading_notes = _with_reading(opened, request)
-    draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+        request = _downgrade_for_old_machines(fleet, request, rows)
+    request = _apply_fallback(fleet, request, rows, is_dry=is_dry, is_yes=is_yes)
+    request, reading_notes = _with_reading(fleet, request)
+    draft = planner.prepare_deploy(fleet, request, rows, is_dry=is_dry, is_yes=is_yes)
     if not is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
     replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
-    changed_secrets = _changed_secrets(opened, request, is_dry=is_dry)
+    changed_secrets = _changed_secrets(fleet, request, is_dry=is_dry)
     progress = rotation.rotation_progress(request.name, rows.replicas)
     is_stopped = progress.failed and not changed_secrets
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
     unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
-    moved = handover.describe(opened, draft.deployment, rows.replicas)
+    moved = handover.describe(fleet, draft.deployment, rows.replicas)
     limited = job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
     warnings = (*moved, *fitted, *replaced, *stopped, *unable, *limited, *draft.plan.warnings)
-    if rejected := opened.unverified_deployment(request.name):
+    if rejected := fleet.unverified_deployment(request.name):
         warnings = (*unverified.replacement_warnings(rejected, draft.deployment), *warnings)
     plan = replace(_with_undeliverable(draft, rows.nodes), warnings=(*undecided, *warnings))
     if request.is_compose:
@@ -331,31 +331,31 @@ def prepare_from_request(
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
 
 
-def _with_reading(opened: Fleet, request: DeployRequest) -> tuple[DeployRequest, tuple[str, ...]]:
+def _with_reading(fleet: Fleet, request: DeployRequest) -> tuple[DeployRequest, tuple[str, ...]]:
     """Return a Compose request whose reading the next deploy recognises, and notes about it."""
     if not request.is_compose:
         return request, ()
-    reading = request.reading or deployed_reading.newest_reading(opened, request.name)
+    reading = request.reading or deployed_reading.newest_reading(fleet, request.name)
     notes = () if request.reading else readings.format_notes(reading, request.reading_differences)
     return replace(request, workloads=readings.with_reading(request.workloads, reading)), notes
 
 
 def _keep_releases_and_scope(
-    opened: Fleet, request: DeployRequest, *, is_dry: bool
+    fleet: Fleet, request: DeployRequest, *, is_dry: bool
 ) -> tuple[DeployRequest, list[str]]:
     """Keep released images; raise if that or the scope would come from an unverified revision.
 
     A dry run returns the problems instead, so that the user can review the differences.
     """
-    rejected = opened.unverified_deployment(request.name)
+    rejected = fleet.unverified_deployment(request.name)
     problems = []
     if request.origins or (rejected and rejected.origins):
         from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
 
-        request, problem = released_images.with_released_images(opened, request)
+        request, problem = released_images.with_released_images(fleet, request)
         problems.append(problem)
-    if rejected and opened.requested_scope is None and not opened.local_operator.scope.name:
-        scope = opened.deployment_permission_scope(request.name)
+    if rejected and fleet.requested_scope is None and not fleet.local_operator.scope.name:
+        scope = fleet.deployment_permission_scope(request.name)
         problems.append(unverified.scope_problem(rejected, scope))
     problems = [each for each in problems if each]
     if problems and not is_dry:
@@ -406,35 +406,35 @@ def build_request(
 
 
 def _fit_compose_to_fleet(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, can_query: bool = False
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus, *, can_query: bool = False
 ) -> tuple[DeployRequest, tuple[str, ...]]:
     """Return a Compose request without the defaults that the fleet cannot meet, and warnings."""
     if not request.is_compose:
         return request, ()
-    known = opened.ledger.deployments
+    known = fleet.ledger.deployments
     before = known.get(request.name)
-    views = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    views = device_rows.scheduler_views(rows.nodes, fleet.ledger)
     devices: dict[str, set[str]] = {}
     for slot, node in device_rows.devices_by_replica(rows.replicas, request.name).items():
         devices.setdefault(workload_of(slot), set()).add(node)
-    fleet = compose_fitting.FleetState(
+    state = compose_fitting.FleetState(
         nodes=device_rows.with_extra_labels(views, rows.labels),
-        scope=handover.scope_limits(opened),
+        scope=handover.scope_limits(fleet),
         before={each.name: each for each in before.workloads} if before else {},
         image_volumes=images.volumes_by_workload(
-            opened, request.workloads, request.declared_volumes
+            fleet, request.workloads, request.declared_volumes
         ),
         devices=devices,
         site_ports=swarm_fitting.site_ports(e for e in known.values() if e is not before),
     )
-    is_empty = cache(partial(empty_volumes.is_empty_everywhere, opened, rows, request.name))
+    is_empty = cache(partial(empty_volumes.is_empty_everywhere, fleet, rows, request.name))
     workloads, kept = kept_volumes.keep_volumes(
-        request.workloads, fleet.before.values(), is_empty if can_query else None
+        request.workloads, state.before.values(), is_empty if can_query else None
     )
     workloads, dropped = swarm_fitting.fit_placements(
-        workloads, request.swarm, fleet, is_together=request.together
+        workloads, request.swarm, state, is_together=request.together
     )
-    workloads, warnings = compose_fitting.fit_workloads(workloads, fleet)
+    workloads, warnings = compose_fitting.fit_workloads(workloads, state)
     return replace(request, workloads=workloads), (*kept, *dropped, *warnings)
 
 
@@ -452,7 +452,7 @@ def downgrade_on_request(request: DeployRequest) -> DeployRequest:
 
 
 def _downgrade_for_old_machines(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus
 ) -> DeployRequest:
     """Return a Compose request that the hub and the deployment's devices can read.
 
@@ -468,7 +468,7 @@ def _downgrade_for_old_machines(
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
     if workloads == request.workloads:
         return request
-    if not (machines := _outdated_machines(opened, request, rows)):
+    if not (machines := _outdated_machines(fleet, request, rows)):
         return request
     for line in downgrade.format_warnings(request.name, machines, losses):
         terminal.print_message(line)
@@ -476,7 +476,7 @@ def _downgrade_for_old_machines(
 
 
 def _without_unsupported_archives(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus
 ) -> DeployRequest:
     """Return a Compose request without large folders, if some machine cannot transfer them."""
     if not (request.is_compose and any(each.folder_images for each in request.workloads)):
@@ -486,17 +486,17 @@ def _without_unsupported_archives(
     if downgrade.is_forced(os.environ):
         return archive_fallback.without_archives(request, f"{downgrade.FORCED_SETTING} is set")
     unable = {each.name for each in rows.nodes if each.schema and hub_images.lacks_packs(each)}
-    if not (machines := _outdated_machines(opened, request, rows, unable)):
+    if not (machines := _outdated_machines(fleet, request, rows, unable)):
         return request
     reason = f"Tutti on {join_truncated(machines)} is too old or lacks its zstd library"
     return archive_fallback.without_archives(request, reason)
 
 
 def _outdated_machines(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus, also: Collection[str] = ()
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus, also: Collection[str] = ()
 ) -> list[str]:
     """Return the hub and the deployment's devices if they run 0.2.0, or are listed in ``also``."""
-    known = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    known = device_rows.scheduler_views(rows.nodes, fleet.ledger)
     views = tuple(replace(each, schema=1) if each.name in also else each for each in known)
     placed = device_rows.devices_by_replica(rows.replicas, request.name)
     machines = downgrade.outdated_devices(
@@ -505,12 +505,12 @@ def _outdated_machines(
         ((workload_of(slot), node) for slot, node in placed.items()),
         is_together=request.together,
     )
-    is_hub_old = opened.hub.info().schema < downgrade.COMPOSE_SCHEMA
+    is_hub_old = fleet.hub.info().schema < downgrade.COMPOSE_SCHEMA
     return ["the hub", *machines] if is_hub_old else machines
 
 
 def _apply_fallback(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployRequest:
     """Return the request with auto-detected secrets as plain text, where encryption is impossible.
 
@@ -520,11 +520,11 @@ def _apply_fallback(
         return request
     from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
 
-    before = opened.ledger.deployments.get(request.name)
-    scope = handover.target_scope_name(opened, request.name)
+    before = fleet.ledger.deployments.get(request.name)
+    scope = handover.target_scope_name(fleet, request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
-    devices = eligibility.load_eligibility(opened, rows, lambda _: False)
+    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     approved = {
         name
         for name, device in devices.members.items()
@@ -551,7 +551,7 @@ def _apply_fallback(
     return replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
 
 
-def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> tuple[str, ...]:
+def _changed_secrets(fleet: Fleet, request: DeployRequest, *, is_dry: bool) -> tuple[str, ...]:
     """Return the ``deployment/name`` of each secret whose value a Compose file changes.
 
     A new value needs no new revision, so the deploy preview would not show it. Comparing values
@@ -559,19 +559,19 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
     """
     used = {name for workload in request.workloads for name in workload.secrets}
     given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
-    sealed = sorted(given.keys() & opened.boxes.keys())
+    sealed = sorted(given.keys() & fleet.boxes.keys())
     if not sealed:
         return ()
-    if is_dry and not opened.is_key_unlocked:
+    if is_dry and not fleet.is_key_unlocked:
         problem = f"{request.name}: cannot check for changed secrets while your key is locked"
         terminal.print_message(f"warning: {problem}; run `edgectl key unlock` first")
         return ()
     changed = []
     for name in sealed:
         with suppress(TrustError):  # deploy sets a value that it cannot open again
-            box = opened.boxes[name]
-            opener = opened.operator_key.opener
-            if trust.open_secret(box, opener, opened.ledger) == given[name]:
+            box = fleet.boxes[name]
+            opener = fleet.operator_key.opener
+            if trust.open_secret(box, opener, fleet.ledger) == given[name]:
                 continue
         changed.append(name)
     return tuple(changed)

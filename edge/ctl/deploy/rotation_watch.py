@@ -20,7 +20,7 @@ from edge.text_utils import join_truncated
 
 
 def wait_for_deploy(
-    opened: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
+    fleet: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
     """Wait for a deploy, and for the rotation of the secrets that it supplies or hands over."""
     deployment = draft.deployment
@@ -32,7 +32,7 @@ def wait_for_deploy(
     )
     deploy = partial(
         watch.wait_until_deployed,
-        opened,
+        fleet,
         deployment,
         allow_unplaced=allow_unplaced,
         tracker=tracker,
@@ -51,9 +51,9 @@ def wait_for_deploy(
     # An unchanged revision comes last, as its replicas may fail until they have a corrected value.
     if draft.plan.is_new_version:
         status = deploy(timeout)
-        wait_until_rotated(opened.hub, deployment.name, time_left())
+        wait_until_rotated(fleet.hub, deployment.name, time_left())
         return status
-    wait_until_rotated(opened.hub, deployment.name, timeout)
+    wait_until_rotated(fleet.hub, deployment.name, timeout)
     return deploy(time_left())
 
 

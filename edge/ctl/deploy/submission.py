@@ -121,7 +121,7 @@ def _print_notes(draft: PreparedDeploy) -> None:
         terminal.print_message(line)
 
 
-def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> None:
+def submit_without_duplicates(fleet: Fleet, documents: Iterable[Document]) -> None:
     """Sign and submit documents to the hub, keeping only the first for each device or deployment.
 
     Duplicates arise because the same document both labels and approves a device. An approval,
@@ -133,25 +133,25 @@ def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> N
         if isinstance(first, Node) and (first.scope or first.approval_mark is not None):
             by_stream[document.stream] = document
     if by_stream:
-        opened.submit(*(_with_embedded_documents(opened, each) for each in by_stream.values()))
+        fleet.submit(*(_with_embedded_documents(fleet, each) for each in by_stream.values()))
 
 
-def _with_embedded_documents(opened: Fleet, document: Document) -> Document:
+def _with_embedded_documents(fleet: Fleet, document: Document) -> Document:
     if not isinstance(document, Deployment):
         return document
-    for name in release_rules.images_of_removed_keys(opened.ledger, document):
+    for name in release_rules.images_of_removed_keys(fleet.ledger, document):
         terminal.print_message(
             f"warning: this signs the image that a removed deploy key gave {document.name}/{name}; "
             "if that key was stolen, run `edgectl deploy --as-written`"
         )
-    granted = grants.with_grant(document, opened.operator_key.signer)
-    revision, warning = compatible_copy.add_copy(granted, opened.sign)
+    granted = grants.with_grant(document, fleet.operator_key.signer)
+    revision, warning = compatible_copy.add_copy(granted, fleet.sign)
     if warning:
         terminal.print_message(warning)
     return revision
 
 
-def upload_images(opened: Fleet, draft: PreparedDeploy) -> None:
+def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
     """Upload the images that the hub lacks. Without a manifest, only warn about them."""
     workloads = draft.deployment.workloads
     if draft.uploader is not None:
@@ -159,17 +159,17 @@ def upload_images(opened: Fleet, draft: PreparedDeploy) -> None:
     elif hub_images.stored_platforms(workloads):
         from edge.ctl.build import upload  # rarely needed
 
-        upload.warn_about_missing_images(opened, workloads)
+        upload.warn_about_missing_images(fleet, workloads)
 
 
-def sign_and_submit_deploy(opened: Fleet, draft: PreparedDeploy) -> None:
+def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
     """Sign the documents of a prepared deploy, and send them to the hub in one request."""
-    upload_images(opened, draft)
+    upload_images(fleet, draft)
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:
         documents.append(deployment)
-    submit_without_duplicates(opened, documents)
+    submit_without_duplicates(fleet, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     terminal.print_message(f"{deployment.name}: revision {deployment.version} {state}")
     for name in draft.secret_changes.missing:

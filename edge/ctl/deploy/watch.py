@@ -113,7 +113,7 @@ def _stability_poller(
 
 
 def wait_until_deployed(
-    opened: Fleet,
+    fleet: Fleet,
     deployment: Deployment,
     timeout: float | None,
     *,
@@ -125,17 +125,17 @@ def wait_until_deployed(
     began = time.monotonic()
     name = deployment.name
     version = deployment.version
-    ask: PollFunction[RolloutView] = partial(opened.hub.get_rollout_status, name)
+    ask: PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
     if not has_staged_rollout(deployment):
-        ask = _stability_poller(opened.hub, name, tracker)
+        ask = _stability_poller(fleet.hub, name, tracker)
         timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
-    with reporting_data(opened, deployment):
+    with reporting_data(fleet, deployment):
         last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
         if problem := outcome.stuck_replicas_problem(last):
             for line in rollout_text.format_failures(last):
                 terminal.print_message(f"  {line}")
             raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
-        status, _ = opened.hub.status(name)
+        status, _ = fleet.hub.status(name)
         assert status is not None  # noqa: S101 - only a request with an ETag returns None
         is_unchecked = tracker.is_compose and has_staged_rollout(deployment)
         if is_unchecked and (problem := stability.failing_replicas_problem(status)):
@@ -151,7 +151,7 @@ def wait_until_deployed(
 
 
 @contextmanager
-def reporting_data(opened: Fleet, deployment: Deployment) -> Iterator[None]:
+def reporting_data(fleet: Fleet, deployment: Deployment) -> Iterator[None]:
     """Print what the outcome of the update that the block watches means for the volumes."""
     try:
         yield
@@ -159,13 +159,13 @@ def reporting_data(opened: Fleet, deployment: Deployment) -> Iterator[None]:
         if error.code in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT} and deployment.version > 1:
             from edge.ctl.deploy import data_report
 
-            for line in data_report.describe_failure(opened, deployment, may_wait=True):
+            for line in data_report.describe_failure(fleet, deployment, may_wait=True):
                 terminal.print_message(line)
         raise
     if deployment.version > 1 and any(each.replicate for each in deployment.workloads):
         from edge.ctl.volumes import failed_update
 
-        for line in failed_update.lag_warnings(deployment, opened.hub.nodes()):
+        for line in failed_update.lag_warnings(deployment, fleet.hub.nodes()):
             terminal.print_message(line)
 
 

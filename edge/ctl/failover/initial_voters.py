@@ -23,7 +23,7 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_failover(
-    opened: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
+    fleet: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
 ) -> FailoverPlan:
     """Predict failover, and choose lease quorum members (voters) for sites that need them.
 
@@ -33,37 +33,35 @@ def plan_failover(
     """
     sites = prediction.sites_with_strict_failover(inputs)
     for site in sites:
-        if f"voters/{site}" in opened.store.used_versions:  # new voters would be a second quorum
+        if f"voters/{site}" in fleet.store.used_versions:  # new voters would be a second quorum
             problem = f"cannot verify the voters of site {site}: their signer is no longer trusted"
             advice = "run `edgectl operator countersign NAME` first"
             raise TrustError("not-authorised", f"{problem}; {advice}")
     rest = {*sites} - named.keys()
-    ledger = opened.ledger
-    initial = (
-        voter_status.choose_initial_voters(ledger, opened.local_operator, rest) if rest else {}
-    )
+    ledger = fleet.ledger
+    initial = voter_status.choose_initial_voters(ledger, fleet.local_operator, rest) if rest else {}
     names = voter_status.voter_names(ledger, sites, initial) | dict(named)
     return FailoverPlan(
-        documents=tuple(next_voter_list_document(opened, site, initial[site]) for site in initial),
-        voters=tuple(_describe_voters(opened, site, names[site]) for site in initial),
+        documents=tuple(next_voter_list_document(fleet, site, initial[site]) for site in initial),
+        voters=tuple(_describe_voters(fleet, site, names[site]) for site in initial),
         predictions=prediction.describe_failover(msgspec.structs.replace(inputs, voters=names)),
     )
 
 
-def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
+def _describe_voters(fleet: Fleet, site: str, names: tuple[str, ...]) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
-    devices = len(voters.approved_site_devices(opened.ledger, site))
+    devices = len(voters.approved_site_devices(fleet.ledger, site))
     summary = f"{', '.join(names)} will be the voters of site {site} (its failover quorum)"
     return "; ".join((summary, *voters.voter_quorum_messages(len(names), devices)[1:]))
 
 
-def next_voter_list_document(opened: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
+def next_voter_list_document(fleet: Fleet, site: str, devices: tuple[str, ...]) -> Voters:
     """Return the next version of a site's list of lease quorum members (voters), unsigned."""
     return Voters(
-        fleet=opened.context.fleet,
+        fleet=fleet.context.fleet,
         site=site,
-        version=opened.store.next_document_version(f"voters/{site}"),
+        version=fleet.store.next_document_version(f"voters/{site}"),
         voters=devices,
-        issued_at=opened.now(),
-        scope=opened.local_operator.scope.name,
+        issued_at=fleet.now(),
+        scope=fleet.local_operator.scope.name,
     )

@@ -23,47 +23,47 @@ RevisionDocument = Deployment | Tombstone
 
 
 def fetch_revision(
-    opened: Fleet, newest: Deployment, number: int, rows: Iterable[Revision]
+    fleet: Fleet, newest: Deployment, number: int, rows: Iterable[Revision]
 ) -> Deployment:
     """Fetch an old revision; raise `TrustError` if it cannot be verified.
 
     ``rows`` is the hub's list of stored revisions.
     """
-    if not opened.ledger.restricted_keys:
-        opened.sync_restricted_keys()
+    if not fleet.ledger.restricted_keys:
+        fleet.sync_restricted_keys()
     between = sorted(row.version for row in rows if number <= row.version < newest.version)
-    documents = (opened.hub.revision(newest.name, each) for each in reversed(between))
-    revision = verify_revision_chain(newest, documents, opened.ledger, opened.now())
+    documents = (fleet.hub.revision(newest.name, each) for each in reversed(between))
+    revision = verify_revision_chain(newest, documents, fleet.ledger, fleet.now())
     if not isinstance(revision, Deployment) or revision.version != number:
         problem = f"cannot trust revision {number} of {newest.name}"
         raise TrustError("wrong-version", f"{problem}: the hub returned a different revision")
     return revision
 
 
-def fetch_history(opened: Fleet, name: str, rows: Sequence[Revision]) -> Iterator[Deployment]:
+def fetch_history(fleet: Fleet, name: str, rows: Sequence[Revision]) -> Iterator[Deployment]:
     """Yield a deployment's revisions, newest first, as far back as they can be verified."""
     with suppress(RequestError, TrustError):
-        opened.sync_trust()
-        opened.fetch(f"deployment/{name}")
-        revision = opened.ledger.deployments.get(name)
+        fleet.sync_trust()
+        fleet.fetch(f"deployment/{name}")
+        revision = fleet.ledger.deployments.get(name)
         for number in sorted((row.version for row in rows if not row.deleted), reverse=True):
             if revision is not None and number <= revision.version:
-                revision = fetch_revision(opened, revision, number, rows)
+                revision = fetch_revision(fleet, revision, number, rows)
                 yield revision
 
 
 def fetch_signed_revisions(
-    opened: Fleet, name: str, rows: Iterable[Revision]
+    fleet: Fleet, name: str, rows: Iterable[Revision]
 ) -> Iterator[tuple[RevisionDocument, str]]:
     """Yield the revisions whose signatures are authentic, each with the names of its signers."""
-    opened.sync_trust()
-    opened.sync_restricted_keys()
-    ledger = replace(opened.ledger, heads={})
+    fleet.sync_trust()
+    fleet.sync_restricted_keys()
+    ledger = replace(fleet.ledger, heads={})
     names = {key: each.title for key, each in ledger.restricted_keys.items()}
     names |= {key: each.name for key, each in ledger.operators.items()}
     for row in rows:
         with suppress(RequestError):  # the hub has just dropped it
-            verdict = trust.judge(opened.hub.revision(name, row.version), ledger, None)
+            verdict = trust.judge(fleet.hub.revision(name, row.version), ledger, None)
             if isinstance(verdict, Refused) or not isinstance(verdict.document, RevisionDocument):
                 continue
             if (verdict.document.name, verdict.document.version) == (name, row.version):
@@ -72,7 +72,7 @@ def fetch_signed_revisions(
 
 
 def fetch_running_fallback(
-    opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
+    fleet: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
     """Return the revision to roll back to, if some replicas still run it.
 
@@ -84,7 +84,7 @@ def fetch_running_fallback(
     if all(row.deployment != newest.name or row.revision != old for row in rows):
         return ()
     try:
-        return (fetch_revision(opened, newest, old, opened.hub.revisions(newest.name)),)
+        return (fetch_revision(fleet, newest, old, fleet.hub.revisions(newest.name)),)
     except (RequestError, TrustError):
         return ()
 

@@ -51,7 +51,7 @@ def describe_device(device: EnrolledDevice, joined_at: float) -> str:
     return f"{device.name} at {device.site}: {device.id}, joined{when} with token {token}"
 
 
-def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
+def device_label_updates(fleet: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
     """Return a label update for each device that lacks one of its requested labels.
 
     The user is asked to approve the devices that were never approved. The approval of any other
@@ -59,20 +59,20 @@ def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> t
     """
     if not rows.labels:
         return ()
-    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    known = {each.name: each for each in approval.list_enrolled_devices(opened.ledger)}
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    known = {each.name: each for each in approval.list_enrolled_devices(fleet.ledger)}
     if unknown := sorted(rows.labels.keys() - known.keys()):
         raise not_found(f"cannot label {join_truncated(unknown)}: there is no such device")
     wanted = rows.labels.items()
     lacking = [known[n] for n, e in wanted if not e.items() <= known[n].labels.items()]
-    new = [each for each in lacking if opened.was_never_approved(each)]
-    approved = _approve_new_devices(opened, new, rows, is_yes=is_yes)
-    updates = (_labelled(opened, each, rows.labels[each.name]) for each in lacking)
+    new = [each for each in lacking if fleet.was_never_approved(each)]
+    approved = _approve_new_devices(fleet, new, rows, is_yes=is_yes)
+    updates = (_labelled(fleet, each, rows.labels[each.name]) for each in lacking)
     return tuple(e.with_approval_mark(None) if e.device in approved else e for e in updates)
 
 
 def _approve_new_devices(
-    opened: Fleet, devices: Sequence[EnrolledDevice], rows: FleetStatus, *, is_yes: bool
+    fleet: Fleet, devices: Sequence[EnrolledDevice], rows: FleetStatus, *, is_yes: bool
 ) -> set[str]:
     """Return the IDs of the devices that the user approves.
 
@@ -80,9 +80,9 @@ def _approve_new_devices(
     """
     offered = []
     for device in devices:
-        seen = opened.store.first_seen
-        now = opened.now()
-        why = approval.bulk_approval_blocker(device, opened.ledger, seen, now)
+        seen = fleet.store.first_seen
+        now = fleet.now()
+        why = approval.bulk_approval_blocker(device, fleet.ledger, seen, now)
         if why is None:
             offered.append(device)
         elif device.node is None:
@@ -97,6 +97,6 @@ def _approve_new_devices(
     return set()
 
 
-def _labelled(opened: Fleet, device: EnrolledDevice, labels: Mapping[str, str]) -> Node:
+def _labelled(fleet: Fleet, device: EnrolledDevice, labels: Mapping[str, str]) -> Node:
     pairs = [f"{key}={value}" for key, value in labels.items()]
-    return approval.with_label_changes(opened.next_device_settings_version(device), pairs)
+    return approval.with_label_changes(fleet.next_device_settings_version(device), pairs)

@@ -71,7 +71,7 @@ class SecretDistributor(Struct, kw_only=True):
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing = self._existing(changes, deployment)
         if existing:
-            _require_verified_hosts(self._opened, deployment.name)
+            _require_verified_hosts(self._fleet, deployment.name)
         self.holders.prompt_for_recipients(deployment, existing)
         for name in existing:
             full = f"{deployment.name}/{name}"
@@ -142,23 +142,23 @@ class SecretDistributor(Struct, kw_only=True):
     def recipient_keys(self, devices: Iterable[EnrolledDevice], scope: str) -> dict[str, str]:
         """Return the public encryption keys of these devices and of the permitted operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
-        opened = self._opened
-        return keys | sealed.operator_keys(opened.trusted_keys, scope, opened.now())
+        fleet = self._fleet
+        return keys | sealed.operator_keys(fleet.trusted_keys, scope, fleet.now())
 
     def _versions(self, name: str, scope: str) -> dict[str, int]:
-        return sealed.secret_versions_by_recipient(self._opened.ledger, name, scope)
+        return sealed.secret_versions_by_recipient(self._fleet.ledger, name, scope)
 
     def _newest_version(self, name: str, scope: str) -> int:
         return sealed.newest_secret_version(self._versions(name, scope))
 
     @property
-    def _opened(self) -> Fleet:
-        return self.holders.opened
+    def _fleet(self) -> Fleet:
+        return self.holders.fleet
 
     def _existing(self, changes: SecretChanges, deployment: Deployment) -> tuple[str, ...]:
         """Return the deployment's secrets that have a value; note the others in ``changes``."""
         existing = []
-        ledger = self._opened.ledger
+        ledger = self._fleet.ledger
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             is_supplied = name in self.given or name in self.handed_over
@@ -187,8 +187,8 @@ class SecretDistributor(Struct, kw_only=True):
             if not self.holders.needs_approval(device, scope) or device.id in self.approved:
                 continue
             self.approved.add(device.id)
-            version = self._opened.store.next_document_version(f"node/{device.id}")
-            now = self._opened.now()
+            version = self._fleet.store.next_document_version(f"node/{device.id}")
+            now = self._fleet.now()
             limit = self.holders.permission_scope_to_approve(device)
             changes.documents.append(approval.build_device_approval(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
@@ -196,8 +196,8 @@ class SecretDistributor(Struct, kw_only=True):
     def _seal(
         self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
     ) -> None:
-        signer = self._opened.operator_key.signer
-        now = self._opened.now()
+        signer = self._fleet.operator_key.signer
+        now = self._fleet.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
         count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
@@ -207,54 +207,56 @@ class SecretDistributor(Struct, kw_only=True):
         content = self.given.get(name.partition("/")[2])
         if content is None:
             return None
-        opened = self._opened
+        fleet = self._fleet
         if self._newest_version(name, scope):
             with suppress(TrustError):  # if it cannot be decrypted, set it again
                 if self.decrypt_value(name, scope).content == content:
                     return None
-        version = opened.store.next_secret_version(name)
-        fleet = opened.context.fleet
+        version = fleet.store.next_secret_version(name)
+        fleet_name = fleet.context.fleet
         content = sealed.check_secret_size(content)
-        return PlainSecret(fleet=fleet, name=name, version=version, content=content, scope=scope)
+        return PlainSecret(
+            fleet=fleet_name, name=name, version=version, content=content, scope=scope
+        )
 
     def decrypt_value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, by decrypting this operator's own copy."""
-        opened = self._opened
+        fleet = self._fleet
         version = self._newest_version(name, scope)
-        box = opened.boxes.get(name)
+        box = fleet.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot decrypt secret {name}: its newest version was not encrypted for you"
             advice = "ask the operator who set it to run `edgectl secret sync`, or set it again"
             raise TrustError("not-sealed-to-us", f"{problem}; {advice}")
-        value = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
+        value = trust.open_secret(box, fleet.operator_key.opener, fleet.ledger)
         return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
 
 
-def _require_verified_hosts(opened: Fleet, deployment: str) -> None:
+def _require_verified_hosts(fleet: Fleet, deployment: str) -> None:
     """Raise if a deployment's devices would silently keep old secrets for lack of verification."""
-    tokens = rejections.lapsed_enrolments(opened.rejected, opened.ledger)
-    for row in opened.hub.replicas(deployment) if tokens else ():
+    tokens = rejections.lapsed_enrolments(fleet.rejected, fleet.ledger)
+    for row in fleet.hub.replicas(deployment) if tokens else ():
         if token := tokens.get(row.node):
             problem = f"cannot send the secrets of {deployment} to {row.node}"
             why = f"its join token cannot be verified: {rejections.explain_rejection(token)}"
             raise TrustError("unknown-voucher", f"{problem}, because {why}")
 
 
-def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
+def fetch_devices_and_secrets(fleet: Fleet, *, secrets: str = "") -> None:
     """Fetch device documents, and the secrets whose names start with ``secrets``."""
-    opened.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
 
 
-def newest_version_on_devices(opened: Fleet, name: str) -> int:
+def newest_version_on_devices(fleet: Fleet, name: str) -> int:
     """Return the newest version of a secret that was encrypted for any device, or 0.
 
     This includes the copies that a removed operator signed, because devices keep using them.
     """
-    verified = opened.ledger.secrets.get(name, {})
-    rejected = opened.store.used_versions
+    verified = fleet.ledger.secrets.get(name, {})
+    rejected = fleet.store.used_versions
     versions = (
         max(verified.get(device, 0), rejected.get(f"secret/{name}/{device}", 0))
-        for device in opened.ledger.members
+        for device in fleet.ledger.members
     )
     return max(versions, default=0)
 

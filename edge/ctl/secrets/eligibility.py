@@ -47,7 +47,7 @@ class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
 class SecretEligibility(Struct, kw_only=True):
     """The fleet's devices, and the rules for which of them may receive secrets."""
 
-    opened: Fleet
+    fleet: Fleet
     rows: FleetStatus
     prompt: ApprovalPrompt
     placement: RecipientCandidates
@@ -99,7 +99,7 @@ class SecretEligibility(Struct, kw_only=True):
 
     def unapproved_devices(self) -> tuple[EnrolledDevice, ...]:
         """Return the devices that no current operator has approved, in any permission scope."""
-        new = (d for d in self.members.values() if not trust.approvers(self.opened.ledger, d.id))
+        new = (d for d in self.members.values() if not trust.approvers(self.fleet.ledger, d.id))
         return tuple(device for device in new if self._problem(device) is None)
 
     def devices_receiving_secret(
@@ -158,13 +158,13 @@ class SecretEligibility(Struct, kw_only=True):
 
     def devices_ineligible_for_secrets(self) -> dict[str, str]:
         """Return the devices that get none of this operator's secrets, with reasons."""
-        scope = self.opened.local_operator.scope.name
+        scope = self.fleet.local_operator.scope.name
         reasons = {name: self.denial_reason(each, scope) for name, each in self.members.items()}
         return {name: why for name, why in sorted(reasons.items()) if why}
 
     def needs_approval(self, device: EnrolledDevice, scope: str) -> bool:
         """Return whether the device still needs an operator's approval in this permission scope."""
-        return not trust.approvers(self.opened.ledger, device.id) & {"", scope}
+        return not trust.approvers(self.fleet.ledger, device.id) & {"", scope}
 
     def denial_reason(self, device: EnrolledDevice, scope: str) -> str | None:
         """Return why a device may not get the secrets of a permission scope, None if it may.
@@ -190,8 +190,8 @@ class SecretEligibility(Struct, kw_only=True):
         It is never wider than the scope of the device's join token. Otherwise a restricted token
         would give access to the secrets of the whole fleet.
         """
-        voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
-        return self.opened.local_operator.scope.name or voucher.scope
+        voucher = self.fleet.ledger.vouchers[device.enrolled.member.voucher]
+        return self.fleet.local_operator.scope.name or voucher.scope
 
     def _allowed(self, scope: str) -> dict[str, EnrolledDevice]:
         """Return the devices that may hold the secrets of a permission scope, by name; cached."""
@@ -204,12 +204,12 @@ class SecretEligibility(Struct, kw_only=True):
         """Return why a new device is left out of the approval prompt, or None if it is included."""
         if device.name in self.untrusted:
             return self.untrusted[device.name]
-        opened = self.opened
-        scope = self.opened.local_operator.scope
+        fleet = self.fleet
+        scope = self.fleet.local_operator.scope
         if not authority.scope_covers_device(scope, device.site, device.labels):
             return "the device is outside your permission scope, and no other operator approved it"
-        seen = opened.store.first_seen
-        why = approval.bulk_approval_blocker(device, opened.ledger, seen, opened.now())
+        seen = fleet.store.first_seen
+        why = approval.bulk_approval_blocker(device, fleet.ledger, seen, fleet.now())
         return f"{why}; {_approve_advice(device)}" if why else None
 
     def _non_members(self, deployment: Deployment, name: str) -> list[str]:
@@ -235,14 +235,14 @@ def _approve_advice(device: EnrolledDevice) -> str:
     return f"if the device is yours, run `edgectl node approve {device.name}`"
 
 
-def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
+def load_eligibility(fleet: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
     """Return the rules for which devices may get secrets, from the newest signed approvals."""
-    ledger = opened.ledger
+    ledger = fleet.ledger
     views = device_rows.scheduler_views(rows.nodes, ledger)
     views = device_rows.with_extra_labels(views, rows.labels)
     current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
     candidates = RecipientCandidates(nodes=views, current=current)
-    result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=candidates)
+    result = SecretEligibility(fleet=fleet, rows=rows, prompt=prompt, placement=candidates)
     for device in approval.list_enrolled_devices(ledger):
         labels = {**device.labels, **rows.labels.get(device.name, {})}
         result.members[device.name] = replace(device, labels=labels)

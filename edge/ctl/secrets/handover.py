@@ -22,26 +22,26 @@ from edge.registry import access
 from edge.text_utils import join_truncated
 
 
-def target_scope_name(opened: Fleet, name: str) -> str:
+def target_scope_name(fleet: Fleet, name: str) -> str:
     """Return the scope of a deployment's next revision; "" for the whole fleet."""
-    if opened.requested_scope is None:
-        return opened.deployment_permission_scope(name)
-    return scope_limits(opened).name
+    if fleet.requested_scope is None:
+        return fleet.deployment_permission_scope(name)
+    return scope_limits(fleet).name
 
 
-def scope_limits(opened: Fleet) -> Scope:
+def scope_limits(fleet: Fleet) -> Scope:
     """Return the limits that a deploy must meet: the requested scope's, or else the operator's.
 
     A scope has host access if any of its operators has.
     """
-    own = opened.local_operator.scope
-    name = opened.requested_scope
+    own = fleet.local_operator.scope
+    name = fleet.requested_scope
     if name is None or name == own.name:
         return own
     problem = f"cannot hand a deployment over to {_title(name)}"
     if own.name:
         raise TrustError("out-of-scope", f"{problem}: only an operator without a scope can")
-    scopes = [e.scope for e in opened.trusted_keys.operators if e.expires_at > opened.now()]
+    scopes = [e.scope for e in fleet.trusted_keys.operators if e.expires_at > fleet.now()]
     if matching := [each for each in scopes if each.name == name]:
         return max(matching, key=lambda each: each.host)
     advice = "see `edgectl operator list`, or add one with `edgectl operator add`"
@@ -54,30 +54,30 @@ def ownership_problem(owner: str, scope: str) -> str:
     return f"it belongs to {_title(owner)}; choose another name, or {remedy}"
 
 
-def is_handover(opened: Fleet, deployment: Deployment) -> bool:
+def is_handover(fleet: Fleet, deployment: Deployment) -> bool:
     """Return whether an unsigned revision moves its deployment to another scope."""
-    return deployment.scope != _former_scope(opened, deployment)
+    return deployment.scope != _former_scope(fleet, deployment)
 
 
-def fetch_secrets(opened: Fleet, deployment: Deployment) -> None:
+def fetch_secrets(fleet: Fleet, deployment: Deployment) -> None:
     """Fetch the secrets to hand over, which may exist even if the manifest uses none."""
-    distribution.fetch_devices_and_secrets(opened, secrets=f"{deployment.name}/")
+    distribution.fetch_devices_and_secrets(fleet, secrets=f"{deployment.name}/")
 
 
 def reseal_secrets(
     distributor: SecretDistributor, deployment: Deployment, *, is_dry: bool
 ) -> SecretChanges:
     """Return the secret changes of a handover; raise if a device would lose a secret it needs."""
-    opened = distributor.holders.opened
+    fleet = distributor.holders.fleet
     for name in recipients.secret_names(deployment):
-        if name not in distributor.given and _is_value_lost(opened, deployment, name):
+        if name not in distributor.given and _is_value_lost(fleet, deployment, name):
             full = f"{deployment.name}/{name}"
             raise ConfigError(
                 f"cannot hand {deployment.name} over: only devices have the newest value of {full},"
                 " as after a hub restore or the removal of the operator who set it;"
                 f" run `edgectl secret set {full} --from-file FILE` first"
             )
-    names = distributor.handed_over = _secrets_to_move(opened, deployment)
+    names = distributor.handed_over = _secrets_to_move(fleet, deployment)
     prepare = distributor.preview_secret_recipients if is_dry else distributor.seal_for_deployment
     changes = prepare(deployment)
     for name in names:
@@ -96,20 +96,18 @@ def reseal_secrets(
     return changes
 
 
-def describe(
-    opened: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow]
-) -> Iterator[str]:
+def describe(fleet: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
     """Yield the warnings about a handover: who knows the secrets, and what restarts."""
-    if not is_handover(opened, deployment):
+    if not is_handover(fleet, deployment):
         return
-    former = _former_scope(opened, deployment)
+    former = _former_scope(fleet, deployment)
     scope = deployment.scope
     yield f"handing {deployment.name} over from {_title(former)} to {_title(scope)}"
-    names = _secrets_to_move(opened, deployment)
+    names = _secrets_to_move(fleet, deployment)
     rows = tuple(replicas)
     secrets = ", ".join(f"{deployment.name}/{each}" for each in names)
     if names and scope:
-        readers = trust.readers(opened.trusted_keys, scope, opened.now())
+        readers = trust.readers(fleet.trusted_keys, scope, fleet.now())
         yield f"{join_truncated(e.name for e in readers if e.scope.name)} can then read {secrets}"
     if names and former:
         advice = "replace the values with `edgectl secret set`"
@@ -117,52 +115,52 @@ def describe(
     users = {e.slot: e for name in names for e in rotation.replicas_using(deployment, name, rows)}
     for effect in rotation.describe_effects(deployment, users.values()):
         yield f"the secrets are encrypted again: {effect.removeprefix('warning: ')}"
-    for registry in registry_logins.logins_for_deployment(opened, deployment):
-        owner = opened.boxes[access.login_secret_name(registry)].scope
+    for registry in registry_logins.logins_for_deployment(fleet, deployment):
+        owner = fleet.boxes[access.login_secret_name(registry)].scope
         if scope not in {"", owner}:
             advice = f"the operators of {_title(scope)} need their own to look up images"
             yield f"the login for {registry} stays with {_title(owner)}; {advice}"
 
 
-def _former_scope(opened: Fleet, deployment: Deployment) -> str:
-    rejected = opened.unverified_deployment(deployment.name)
-    is_chosen = opened.requested_scope is not None and not opened.local_operator.scope.name
+def _former_scope(fleet: Fleet, deployment: Deployment) -> str:
+    rejected = fleet.unverified_deployment(deployment.name)
+    is_chosen = fleet.requested_scope is not None and not fleet.local_operator.scope.name
     if rejected and is_chosen and rejected.scope != deployment.scope:
         return rejected.scope
-    return opened.deployment_permission_scope(deployment.name)
+    return fleet.deployment_permission_scope(deployment.name)
 
 
-def _is_value_lost(opened: Fleet, deployment: Deployment, name: str) -> bool:
+def _is_value_lost(fleet: Fleet, deployment: Deployment, name: str) -> bool:
     """Return whether devices have a newer version of a secret than any operator.
 
     A handover would then restore an old value, or leave devices with a copy that no longer opens.
     """
     full = f"{deployment.name}/{name}"
-    readable = sealed.newest_secret_version(opened.ledger.secrets.get(full, {}))
-    return distribution.newest_version_on_devices(opened, full) > readable
+    readable = sealed.newest_secret_version(fleet.ledger.secrets.get(full, {}))
+    return distribution.newest_version_on_devices(fleet, full) > readable
 
 
-def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
+def _secrets_to_move(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the short names of the secrets whose newest value belongs to the former scope.
 
     Unused secrets are included if this operator has them, because a rollback may need them.
     """
     prefix = f"{deployment.name}/"
-    former = _former_scope(opened, deployment)
+    former = _former_scope(fleet, deployment)
 
     def newest(name: str, scope: str) -> int:
-        heads = sealed.secret_versions_by_recipient(opened.ledger, prefix + name, scope)
+        heads = sealed.secret_versions_by_recipient(fleet.ledger, prefix + name, scope)
         return sealed.newest_secret_version(heads)
 
-    names = {each.removeprefix(prefix) for each in opened.boxes if each.startswith(prefix)}
-    names = {each for each in names if not _is_value_lost(opened, deployment, each)}
+    names = {each.removeprefix(prefix) for each in fleet.boxes if each.startswith(prefix)}
+    names = {each for each in names if not _is_value_lost(fleet, deployment, each)}
     names.update(recipients.secret_names(deployment))
     return tuple(e for e in sorted(names) if newest(e, former) > newest(e, deployment.scope))
 
 
 def _current_holders(distributor: SecretDistributor, secret: str) -> set[str]:
     """Return the devices with a secret's newest value; the hub may move a replica to any."""
-    heads = distributor.holders.opened.ledger.secrets[secret]
+    heads = distributor.holders.fleet.ledger.secrets[secret]
     newest = sealed.newest_secret_version(heads)
     members = distributor.holders.members
     return {node for node, each in members.items() if heads.get(each.id, 0) >= newest}
@@ -174,15 +172,15 @@ def _reseal(
     name: str,
     devices: tuple[EnrolledDevice, ...],
 ) -> SecretChanges:
-    opened = distributor.holders.opened
+    fleet = distributor.holders.fleet
     full = f"{deployment.name}/{name}"
     content = distributor.given.get(name)
     if content is None:
-        content = distributor.decrypt_value(full, _former_scope(opened, deployment)).content
+        content = distributor.decrypt_value(full, _former_scope(fleet, deployment)).content
     value = PlainSecret(
         fleet=deployment.fleet,
         name=full,
-        version=opened.store.next_secret_version(full),
+        version=fleet.store.next_secret_version(full),
         content=sealed.check_secret_size(content),
         scope=deployment.scope,
     )

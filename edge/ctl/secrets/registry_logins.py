@@ -28,42 +28,42 @@ LOGIN_DOCUMENT_PREFIX = f"secret/{LOGIN_SECRET_PREFIX}/"
 LOGIN_CHECK_TIMEOUT = 15.0  # seconds for one registry
 
 
-def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
+def fetch_logins(fleet: Fleet, images: Iterable[str]) -> None:
     """Fetch the logins for these images' registries and repository prefixes."""
     prefixes = {prefix for each in images for prefix in access.credential_lookup_prefixes(each)}
     names = map(access.login_secret_name, sorted(prefixes))
-    opened.fetch(*(f"secret/{each}/" for each in names))
+    fleet.fetch(*(f"secret/{each}/" for each in names))
 
 
-def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
+def decrypt_logins(fleet: Fleet) -> dict[str, RegistryAccess]:
     """Decrypt this operator's copies of the registry logins, by registry or repository prefix.
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
-    names = [name for name in opened.boxes if access.is_login_secret_name(name)]
-    logins = (_decrypt(opened, name) for name in sorted(names))
+    names = [name for name in fleet.boxes if access.is_login_secret_name(name)]
+    logins = (_decrypt(fleet, name) for name in sorted(names))
     return {each.registry: each for each in logins if each and not each.is_logged_out}
 
 
-def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
+def logins_for_scope(fleet: Fleet, scope: str) -> dict[str, RegistryAccess]:
     """Return the registry logins that devices use for the deployments of a permission scope."""
-    logins = decrypt_logins(opened)
+    logins = decrypt_logins(fleet)
 
     def scope_of(prefix: str) -> str:
-        box = opened.boxes.get(access.login_secret_name(prefix))
+        box = fleet.boxes.get(access.login_secret_name(prefix))
         return box.scope if box else ""
 
     chosen = (access.select_access_for_scopes(key, [scope], logins.get, scope_of) for key in logins)
     return {each.registry: logins[each.registry] for each in chosen if each}
 
 
-def logins_rejected_by_registry(opened: Fleet) -> dict[str, str]:
+def logins_rejected_by_registry(fleet: Fleet) -> dict[str, str]:
     """Return registry → error, for each registry that rejects the fleet's login.
 
     Registries without a login of their own are skipped. So are those that this machine cannot
     reach, because devices may still reach them.
     """
-    direct = {name: replace(each, mirror=None) for name, each in decrypt_logins(opened).items()}
+    direct = {name: replace(each, mirror=None) for name, each in decrypt_logins(fleet).items()}
     logins = {name: each for name, each in direct.items() if not each.is_logged_out}
     checks = {name: BackgroundTask(partial(_check_login, each)) for name, each in logins.items()}
     reasons: dict[str, str] = {}
@@ -86,35 +86,35 @@ def _check_login(login: RegistryAccess) -> str:
     return ""
 
 
-def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
+def registries_in_secrets(fleet: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
     """Return the registries whose logins are among these secret names."""
     wanted = {name for name in secrets if access.is_login_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(key for key in decrypt_logins(opened) if access.login_secret_name(key) in wanted)
+    return tuple(key for key in decrypt_logins(fleet) if access.login_secret_name(key) in wanted)
 
 
-def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
+def logins_for_deployment(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
     prefixes = login_recipients.registry_login_prefixes([deployment])
-    return tuple(each for each in prefixes if access.login_secret_name(each) in opened.boxes)
+    return tuple(each for each in prefixes if access.login_secret_name(each) in fleet.boxes)
 
 
 def share_registry_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> SecretChanges:
     """Encrypt a registry's login for the devices that may need it and have no copy."""
-    opened = distributor.holders.opened
+    fleet = distributor.holders.fleet
     name = access.login_secret_name(registry)
-    box = opened.boxes.get(name)
-    if box is None or opened.local_operator.scope.name not in {"", box.scope}:
+    box = fleet.boxes.get(name)
+    if box is None or fleet.local_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
-    heads = sealed.secret_versions_by_recipient(opened.ledger, name, box.scope)
+    heads = sealed.secret_versions_by_recipient(fleet.ledger, name, box.scope)
     keys = distributor.recipient_keys(devices, box.scope)
     if not sealed.recipients_missing_version(heads, box.version, keys):
         return SecretChanges()
-    login = _decrypt(opened, name)
+    login = _decrypt(fleet, name)
     if login is None or login.is_logged_out:
         return SecretChanges()
     data = access.encode_registry_access(login)
@@ -131,28 +131,28 @@ def replace_registry_login(
 
     A logout also replaces the old login in this way.
     """
-    opened = distributor.holders.opened
+    fleet = distributor.holders.fleet
     name = access.login_secret_name(login.registry)
-    scope = opened.local_operator.scope.name
-    holding = opened.ledger.secrets.get(name, {})
+    scope = fleet.local_operator.scope.name
+    holding = fleet.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
     if login.is_logged_out:
         wanted.clear()
     wanted.update(holding)
     candidates = (each for each in distributor.holders.members.values() if each.id in wanted)
     devices = distributor.holders.devices_eligible_for_secrets(candidates, scope)
-    version = opened.store.next_secret_version(name)
-    fleet = opened.context.fleet
+    version = fleet.store.next_secret_version(name)
+    fleet_name = fleet.context.fleet
     data = sealed.check_secret_size(access.encode_registry_access(login))
-    value = PlainSecret(fleet=fleet, name=name, version=version, content=data, scope=scope)
+    value = PlainSecret(fleet=fleet_name, name=name, version=version, content=data, scope=scope)
     return distributor.share_with_missing_recipients(value, devices, _title(login))
 
 
-def devices_with_login(opened: Fleet, registry: str) -> tuple[str, ...]:
+def devices_with_login(fleet: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
-    heads = opened.ledger.secrets.get(access.login_secret_name(registry), {})
+    heads = fleet.ledger.secrets.get(access.login_secret_name(registry), {})
     newest = sealed.newest_secret_version(heads)
-    members = opened.ledger.members
+    members = fleet.ledger.members
     holders = (each for each, version in heads.items() if each in members and version >= newest)
     return tuple(sorted(members[each].member.name for each in holders))
 
@@ -164,11 +164,11 @@ def _devices(
     return login_recipients.devices_needing_login(deployments, registry, members)
 
 
-def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
+def _decrypt(fleet: Fleet, name: str) -> RegistryAccess | None:
     """Decrypt this operator's copy of a registry login; return None if that fails."""
-    box = opened.boxes[name]
+    box = fleet.boxes[name]
     try:
-        content = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
+        content = trust.open_secret(box, fleet.operator_key.opener, fleet.ledger)
         return access.decode_registry_access(content)
     except (TrustError, WireError):
         return None

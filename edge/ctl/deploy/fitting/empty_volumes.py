@@ -7,7 +7,7 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.errors import EdgeError
 
 
-def is_empty_everywhere(opened: Fleet, rows: FleetStatus, deployment: str, volume: str) -> bool:
+def is_empty_everywhere(fleet: Fleet, rows: FleetStatus, deployment: str, volume: str) -> bool:
     """Return whether every device that may have the volume confirms that it holds no bytes."""
     from edge.ctl.remote import volumes  # rarely needed
 
@@ -19,7 +19,7 @@ def is_empty_everywhere(opened: Fleet, rows: FleetStatus, deployment: str, volum
     if not nodes:
         return False
     try:
-        listing = volumes.list_volumes(opened, nodes, has_sizes=True)
+        listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
     except (CommandExit, EdgeError):
         return False
     sizes = {each.size for each in listing.volumes if (each.deployment, each.volume) == key}

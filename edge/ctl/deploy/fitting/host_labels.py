@@ -13,7 +13,7 @@ from edge.model import Workload
 
 
 def with_host_labels(
-    opened: Fleet, rows: FleetStatus, requests: Iterable[DeployRequest], *, can_approve: bool
+    fleet: Fleet, rows: FleetStatus, requests: Iterable[DeployRequest], *, can_approve: bool
 ) -> FleetStatus:
     """Request the label ``node=NAME`` for each named device that can get it without an error.
 
@@ -22,17 +22,17 @@ def with_host_labels(
     """
     placements = (each for request in requests for each in request.swarm.values())
     named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
-    if not named or opened.local_operator.scope.name:
+    if not named or fleet.local_operator.scope.name:
         return rows
-    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    seen = opened.store.first_seen
-    now = opened.now()
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    seen = fleet.store.first_seen
+    now = fleet.now()
     labels = dict(rows.labels)
-    for device in approval.list_enrolled_devices(opened.ledger):
+    for device in approval.list_enrolled_devices(fleet.ledger):
         if device.name not in named or NODE_LABEL in device.labels:
             continue
         if device.node is not None or (
-            can_approve and not approval.bulk_approval_blocker(device, opened.ledger, seen, now)
+            can_approve and not approval.bulk_approval_blocker(device, fleet.ledger, seen, now)
         ):
             labels[device.name] = {NODE_LABEL: device.name, **labels.get(device.name, {})}
     return replace(rows, labels=labels)

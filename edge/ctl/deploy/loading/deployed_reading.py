@@ -9,19 +9,19 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet
 
 
-def with_lookup(opened: Fleet, options: ComposeOptions) -> ComposeOptions:
+def with_lookup(fleet: Fleet, options: ComposeOptions) -> ComposeOptions:
     """Return options that read a Compose file as its deployment in this fleet was read."""
-    return replace(options, deployed_reading=cache(partial(fetch_reading, opened)))
+    return replace(options, deployed_reading=cache(partial(fetch_reading, fleet)))
 
 
-def fetch_reading(opened: Fleet, name: str) -> str:
+def fetch_reading(fleet: Fleet, name: str) -> str:
     """Fetch a deployment, and return its reading."""
-    opened.sync_trust()
-    opened.fetch(f"deployment/{name}")
-    return newest_reading(opened, name)
+    fleet.sync_trust()
+    fleet.fetch(f"deployment/{name}")
+    return newest_reading(fleet, name)
 
 
-def newest_reading(opened: Fleet, name: str) -> str:
+def newest_reading(fleet: Fleet, name: str) -> str:
     """Return the reading of the newest revision, even if its signer's key has lapsed."""
-    newest = opened.unverified_deployment(name) or opened.ledger.deployments.get(name)
+    newest = fleet.unverified_deployment(name) or fleet.ledger.deployments.get(name)
     return readings.revision_reading(newest.workloads if newest else ())

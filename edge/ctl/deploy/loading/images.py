@@ -35,15 +35,15 @@ REGISTRY_CACHE_FOLDER = "manifests"
 VolumePathsByName = Mapping[str, tuple[str, ...]]
 
 
-def image_resolver(opened: Fleet) -> ImageResolver:
+def image_resolver(fleet: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
-    context = opened.context
+    context = fleet.context
     cache = contexts.home_folder() / REGISTRY_CACHE_FOLDER
     return ImageResolver(cache, context.insecure_registries, mirrored=context.mirrors)
 
 
 def volumes_by_workload(
-    opened: Fleet, workloads: Collection[Workload], declared: VolumePathsByName
+    fleet: Fleet, workloads: Collection[Workload], declared: VolumePathsByName
 ) -> VolumePathsByName:
     """Return workload name → the `VOLUME` paths of its image that get an automatic volume.
 
@@ -51,7 +51,7 @@ def volumes_by_workload(
     registry is contacted. Workloads without such paths are left out.
     """
     missing = _image_names(workloads).keys() - declared.keys()
-    known = {**image_resolver(opened).cached_image_volume_paths(missing), **declared}
+    known = {**image_resolver(fleet).cached_image_volume_paths(missing), **declared}
     by_workload = {}
     for workload in workloads:
         paths = (p for each in _image_names([workload]) for p in known.get(each, ()))
@@ -60,13 +60,13 @@ def volumes_by_workload(
     return by_workload
 
 
-def fetch_startup_config(opened: Fleet, image: Image, logins: Logins) -> OciStartupConfig:
+def fetch_startup_config(fleet: Fleet, image: Image, logins: Logins) -> OciStartupConfig:
     """Return the configuration of a deployed image; raise `EdgeError`."""
-    resolver = image_resolver(opened)
+    resolver = image_resolver(fleet)
     if not image.on_hub:  # by digest, because a deploy key could have forged the image ID
         return resolver.startup_config(manifest.reference(image.pinned), logins)
     image_id = first_image_id(image)
-    with closing(opened.hub.new_blob_client()) as hub:
+    with closing(fleet.hub.new_blob_client()) as hub:
         config = resolver.cache.get(image_id) or hub.fetch_index(image_id).config
     return indexes.startup_config(config)
 
@@ -82,14 +82,14 @@ def first_image_id(image: Image) -> str:
 class ManifestImages:
     """Resolves the images of one manifest; the lookups start on construction."""
 
-    def __init__(self, opened: Fleet, parsed: Manifest) -> None:
+    def __init__(self, fleet: Fleet, parsed: Manifest) -> None:
         """Start looking up the images in their registries, in the background.
 
         `resolve_workloads` supplies the CPU architectures later.
         """
-        self._opened = opened
+        self._fleet = fleet
         self._manifest = parsed
-        self._resolver = image_resolver(opened)
+        self._resolver = image_resolver(fleet)
         names = {name: manifest.reference(name) for name in manifest.images(parsed)}
         built = {each.image for each in parsed.workloads if each.build}
         self._local_names = [
@@ -124,7 +124,7 @@ class ManifestImages:
         logins = self._fleet_logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
-        known = origins.manifest_images(self._opened.ledger.deployments.get(self._manifest.name))
+        known = origins.manifest_images(self._fleet.ledger.deployments.get(self._manifest.name))
         copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
         images: dict[str, Image] = {}
         for name, image in resolved.items():
@@ -151,7 +151,7 @@ class ManifestImages:
         if not image_defaults.needs_image_config(draft):
             return workload
         try:
-            config = fetch_startup_config(self._opened, workload.image, self._fleet_logins)
+            config = fetch_startup_config(self._fleet, workload.image, self._fleet_logins)
             as_written = replace(workload, entrypoint=draft.template.entrypoint)
             return image_defaults.with_image_defaults(as_written, draft, config)
         except (EdgeError, ValidationError) as error:
@@ -169,12 +169,12 @@ class ManifestImages:
         """Build the images that have no registry, and mark those that the hub is to store."""
         from edge.ctl.build import local_images, resolution, upload  # most deploys need none
 
-        builder = resolution.ImageBuilder(self._opened, self._manifest, nodes, labels)
+        builder = resolution.ImageBuilder(self._fleet, self._manifest, nodes, labels)
         for image_id, (config, tar) in self._manifest.folder_layers.items():
             builder.local_images[image_id] = local_images.from_memory(config, tar)
         local = {name: builder.resolve(name) for name in self._local_names}
         workloads = builder.apply_via_hub(manifest.resolve(self._manifest, {**images, **local}))
-        self.uploader = upload.ImageUploader(self._opened, builder, self._resolver, logins)
+        self.uploader = upload.ImageUploader(self._fleet, builder, self._resolver, logins)
         self.uploader.cache_configs(workloads, self._deployed)
         return workloads
 
@@ -256,14 +256,14 @@ class ManifestImages:
         """
         refused = {e.image for e in resolved.values() if isinstance(e, RegistryAccessError)}
         if private := refused | self._resolver.non_public:
-            registry_logins.fetch_logins(self._opened, sorted(private))
-        scope = self._opened.deployment_permission_scope(self._manifest.name)
-        return registry_logins.logins_for_scope(self._opened, scope) if refused else {}
+            registry_logins.fetch_logins(self._fleet, sorted(private))
+        scope = self._fleet.deployment_permission_scope(self._manifest.name)
+        return registry_logins.logins_for_scope(self._fleet, scope) if refused else {}
 
     @property
     def _deployed(self) -> tuple[Workload, ...]:
         """The workloads of the newest deployed revision; empty before the first deploy."""
-        newest = self._opened.ledger.deployments.get(self._manifest.name)
+        newest = self._fleet.ledger.deployments.get(self._manifest.name)
         return newest.workloads if newest else ()
 
 

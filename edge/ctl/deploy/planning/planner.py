@@ -132,77 +132,77 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
         return self.rolled_back_to or self.before
 
 
-def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
+def fetch_fleet_state(fleet: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
     """Fetch what a deploy preview needs: trusted keys, deployments, status and any secrets."""
-    return fetch_deploy_state(opened, {name: workloads})
+    return fetch_deploy_state(fleet, {name: workloads})
 
 
-def fetch_deploy_state(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> FleetStatus:
+def fetch_deploy_state(fleet: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> FleetStatus:
     """Fetch the fleet state that is needed to preview deploys of the named deployments."""
-    opened.sync_trust()
+    fleet.sync_trust()
     for name, workloads in wanted.items():
         if any(each.secrets or each.replicate or each.failover == "strict" for each in workloads):
-            distribution.fetch_devices_and_secrets(opened, secrets=f"{name}/")
-            opened.fetch("voters/")
-    opened.fetch("deployment/")
+            distribution.fetch_devices_and_secrets(fleet, secrets=f"{name}/")
+            fleet.fetch("voters/")
+    fleet.fetch("deployment/")
     for name in wanted:
-        newest = _newest_revision(opened, name)
+        newest = _newest_revision(fleet, name)
         if newest is not None and wave_resolution.awaits_promotion(newest, None):
-            opened.fetch(f"control/{name}")
-    opened.print_warnings()
-    return FleetStatus(nodes=opened.hub.nodes(), replicas=opened.hub.replicas())
+            fleet.fetch(f"control/{name}")
+    fleet.print_warnings()
+    return FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
 
 
 def prepare_deploy(
-    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
+    fleet: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
 ) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects.
 
     A dry run never prompts or decrypts.
     """
     if not is_dry:
-        opened.require_full_operator()
-    deployment = _next_revision(opened, request)
-    before = opened.ledger.deployments.get(request.name)
+        fleet.require_full_operator()
+    deployment = _next_revision(fleet, request)
+    before = fleet.ledger.deployments.get(request.name)
     if not before or (before.workloads, before.scope) != (deployment.workloads, deployment.scope):
-        _check_scope(opened, deployment)  # before any prompt or decryption
+        _check_scope(fleet, deployment)  # before any prompt or decryption
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=is_yes)
-    sealed = _seal_secrets(opened, request, deployment, (rows, ask), is_dry=is_dry)
-    return _plan(opened, request, deployment, rows, sealed)
+    sealed = _seal_secrets(fleet, request, deployment, (rows, ask), is_dry=is_dry)
+    return _plan(fleet, request, deployment, rows, sealed)
 
 
-def _newest_revision(opened: Fleet, name: str) -> Deployment | None:
+def _newest_revision(fleet: Fleet, name: str) -> Deployment | None:
     """Return the revision that a deploy replaces, which may be unverified."""
-    return opened.unverified_deployment(name) or opened.ledger.deployments.get(name)
+    return fleet.unverified_deployment(name) or fleet.ledger.deployments.get(name)
 
 
-def _newest_rollout_command(opened: Fleet, name: str) -> Control | None:
+def _newest_rollout_command(fleet: Fleet, name: str) -> Control | None:
     """Return the command that devices follow, even if its signer's key has lapsed since."""
-    command = rejections.unverified_document(f"control/{name}", opened.rejected, opened.ledger)
-    return command if isinstance(command, Control) else opened.ledger.controls.get(name)
+    command = rejections.unverified_document(f"control/{name}", fleet.rejected, fleet.ledger)
+    return command if isinstance(command, Control) else fleet.ledger.controls.get(name)
 
 
-def fetch_unverified_revision(opened: Fleet, name: str, number: int) -> Deployment | None:
+def fetch_unverified_revision(fleet: Fleet, name: str, number: int) -> Deployment | None:
     """Return an old revision for comparisons only, or None if the hub has no authentic one."""
-    rows = [row for row in opened.hub.revisions(name) if row.version == number]
-    signed = old_revisions.fetch_signed_revisions(opened, name, rows)
+    rows = [row for row in fleet.hub.revisions(name) if row.version == number]
+    signed = old_revisions.fetch_signed_revisions(fleet, name, rows)
     return next((each for each, _ in signed if isinstance(each, Deployment)), None)
 
 
-def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
+def _next_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
     """Return the next revision of the deployment, unsigned."""
     stream = f"deployment/{request.name}"
-    head = opened.ledger.head(stream)
-    before = opened.ledger.deployments.get(request.name)
+    head = fleet.ledger.head(stream)
+    before = fleet.ledger.deployments.get(request.name)
     releasable = {each.name for each in request.workloads if each.deploy_keys}
     deployment = Deployment(
-        fleet=opened.context.fleet,
+        fleet=fleet.context.fleet,
         name=request.name,
-        version=opened.store.next_document_version(stream),
-        issued_at=opened.now(),
+        version=fleet.store.next_document_version(stream),
+        issued_at=fleet.now(),
         workloads=request.workloads,
         parent=head.digest if head else "",
-        scope=handover.target_scope_name(opened, request.name),
+        scope=handover.target_scope_name(fleet, request.name),
         together=request.together,
         origins={name: each for name, each in request.origins.items() if name in releasable},
         temporary=request.is_temporary,
@@ -217,7 +217,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
 
 
 def _seal_secrets(
-    opened: Fleet,
+    fleet: Fleet,
     request: DeployRequest,
     deployment: Deployment,
     known: tuple[FleetStatus, ApprovalPrompt],
@@ -228,15 +228,15 @@ def _seal_secrets(
 
     A dry run only predicts them.
     """
-    logins = () if is_dry else registry_logins.logins_for_deployment(opened, deployment)
-    if is_handover := handover.is_handover(opened, deployment):
-        handover.fetch_secrets(opened, deployment)
+    logins = () if is_dry else registry_logins.logins_for_deployment(fleet, deployment)
+    if is_handover := handover.is_handover(fleet, deployment):
+        handover.fetch_secrets(fleet, deployment)
     elif logins:
-        opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
-    holders = eligibility.load_eligibility(opened, *known)
+    holders = eligibility.load_eligibility(fleet, *known)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_handover:
         changes = handover.reseal_secrets(distributor, deployment, is_dry=is_dry)
@@ -250,22 +250,22 @@ def _seal_secrets(
 
 
 def _plan(
-    opened: Fleet,
+    fleet: Fleet,
     request: DeployRequest,
     deployment: Deployment,
     rows: FleetStatus,
     sealed: SecretChanges,
 ) -> PreparedDeploy:
     """Build the deploy preview by running the hub's scheduler, as if all secrets were delivered."""
-    ledger, before = opened.ledger, _newest_revision(opened, deployment.name)
+    ledger, before = fleet.ledger, _newest_revision(fleet, deployment.name)
     others = [each for each in ledger.deployments.values() if each.name != deployment.name]
-    views = _device_views(opened, rows, sealed)
-    older = old_revisions.fetch_running_fallback(opened, before, rows.replicas)
+    views = _device_views(fleet, rows, sealed)
+    older = old_revisions.fetch_running_fallback(fleet, before, rows.replicas)
     running = _running_revision(before, older, rows)
     placed = _predict_placement(deployment, [*others, running] if running else others, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
-    fleet = wave_resolution.rollout_devices(views, placed.places, where)
-    deployment, has_failed = _revision_to_deploy(opened, request, deployment, rows, fleet)
+    devices = wave_resolution.rollout_devices(views, placed.places, where)
+    deployment, has_failed = _revision_to_deploy(fleet, request, deployment, rows, devices)
     is_new = deployment is not before
     inputs = FailoverInput(
         deployment=deployment,
@@ -275,7 +275,7 @@ def _plan(
         colocated=frozenset(e.name for e in (*others, deployment) if e.together),
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
-    failover = initial_voters.plan_failover(opened, inputs, rows.voters)
+    failover = initial_voters.plan_failover(fleet, inputs, rows.voters)
     impact_input = ImpactInput(
         before=before,
         after=deployment,
@@ -285,8 +285,8 @@ def _plan(
         unavailable=device_rows.unavailable_devices(rows.nodes),
         free_disk=device_rows.free_disk_space(rows.nodes),
         missing_secrets=frozenset(sealed.missing),
-        image_volumes=_image_volumes(opened, request, deployment),
-        old_image_volumes=_image_volumes(opened, request, running),
+        image_volumes=_image_volumes(fleet, request, deployment),
+        old_image_volumes=_image_volumes(fleet, request, running),
     )
     plan = make_deploy_plan(before, deployment, placed, where, impact_input.older_workloads)
     plan = impact.add_rollout_impact(plan, impact_input)
@@ -302,7 +302,7 @@ def _plan(
         deployment=deployment,
         before=before,
         rolled_back_to=None if running is before else running,
-        plan=_with_site_conflicts(opened, plan, inputs, is_new=is_new),
+        plan=_with_site_conflicts(fleet, plan, inputs, is_new=is_new),
         secret_changes=sealed,
         impact_input=impact_input,
         voters=failover.documents,
@@ -312,8 +312,8 @@ def _plan(
     )
 
 
-def _device_views(opened: Fleet, rows: FleetStatus, sealed: SecretChanges) -> tuple[NodeView, ...]:
-    known = device_rows.scheduler_views(rows.nodes, opened.ledger)
+def _device_views(fleet: Fleet, rows: FleetStatus, sealed: SecretChanges) -> tuple[NodeView, ...]:
+    known = device_rows.scheduler_views(rows.nodes, fleet.ledger)
     labelled = device_rows.with_extra_labels(known, rows.labels)
     return distribution.devices_after_changes(labelled, sealed)
 
@@ -345,26 +345,26 @@ def _with_current_counts(deployment: Deployment, rows: FleetStatus) -> Deploymen
 
 
 def _revision_to_deploy(
-    opened: Fleet,
+    fleet: Fleet,
     request: DeployRequest,
     deployment: Deployment,
     rows: FleetStatus,
-    fleet: Sequence[RolloutDevice],
+    devices: Sequence[RolloutDevice],
 ) -> tuple[Deployment, bool]:
     """Return the revision to deploy, and whether it is the current one and has failed."""
-    before = _newest_revision(opened, deployment.name)
-    control = _newest_rollout_command(opened, deployment.name)
-    rollout = opened.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
+    before = _newest_revision(fleet, deployment.name)
+    control = _newest_rollout_command(fleet, deployment.name)
+    rollout = fleet.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
-    deployment = request.apply_rollout(deployment, fleet, fallback)
+    deployment = request.apply_rollout(deployment, devices, fallback)
     if before and before.version == deployment.fallback == 1:
-        first = opened.hub.get_rollout_status(before.name)[0]
+        first = fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
             deployment = replace(deployment, fallback=0)  # nothing works to roll back to
-    if before and opened.unverified_deployment(before.name):
+    if before and fleet.unverified_deployment(before.name):
         if unverified.is_already_running(before, deployment, rows.replicas):
             deployment = replace(deployment, fallback=0)
-    elif before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
+    elif before and not request.is_forced and not _needs_new_revision(fleet, before, deployment):
         failure = retries.failure_extent(before, rollout, rows.replicas)
         if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
             failure = "partial"
@@ -373,20 +373,20 @@ def _revision_to_deploy(
             failure = "partial"
         if not failure or (failure == "partial" and not request.can_retry):
             return before, bool(failure)
-    _check_scope(opened, deployment)
-    _check_conflicts(opened, request, before, deployment)
+    _check_scope(fleet, deployment)
+    _check_conflicts(fleet, request, before, deployment)
     return deployment, False
 
 
 def _image_volumes(
-    opened: Fleet, request: DeployRequest, deployment: Deployment | None
+    fleet: Fleet, request: DeployRequest, deployment: Deployment | None
 ) -> images.VolumePathsByName:
     workloads = deployment.workloads if deployment else ()
-    return images.volumes_by_workload(opened, workloads, request.declared_volumes)
+    return images.volumes_by_workload(fleet, workloads, request.declared_volumes)
 
 
 def _with_site_conflicts(
-    opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
+    fleet: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
 ) -> DeployPlan:
     """Add a note for each site-wide port that another workload also publishes.
 
@@ -396,39 +396,39 @@ def _with_site_conflicts(
     nodes = {slot: held.node for slot, held in inputs.others.items()}
     nodes.update(inputs.places)
     sites = {str(slot): site_of[node] for slot, node in nodes.items() if node in site_of}
-    known = opened.ledger.deployments.values()
+    known = fleet.ledger.deployments.values()
     contested = tuple(port_conflicts.find_site_conflicts(known, inputs.deployment, sites))
     if is_new:
-        check_site_ports(inputs.deployment, handover.scope_limits(opened), contested)
+        check_site_ports(inputs.deployment, handover.scope_limits(fleet), contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
 
-def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deployment) -> bool:
+def _needs_new_revision(fleet: Fleet, before: Deployment, deployment: Deployment) -> bool:
     """Return whether a new revision must be signed, instead of keeping the last one."""
     if not is_revision_unchanged(before, deployment):
         return True
     if grants.is_release(before):
         used = before.version - grants.grant_of(before).revision
-        is_lapsed = release_rules.lapsed_authority(opened.ledger, before, opened.now())
+        is_lapsed = release_rules.lapsed_authority(fleet.ledger, before, fleet.now())
         return bool(is_lapsed) or used > grants.RELEASES_PER_GRANT_MAX // 2
     # New devices would reject a revision whose signer was removed.
-    signers = opened.ledger.signed.get(before.stream, frozenset())
-    return not authority.are_current_operators(opened.ledger, signers)
+    signers = fleet.ledger.signed.get(before.stream, frozenset())
+    return not authority.are_current_operators(fleet.ledger, signers)
 
 
-def _check_scope(opened: Fleet, deployment: Deployment) -> None:
+def _check_scope(fleet: Fleet, deployment: Deployment) -> None:
     """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
-    scope, owner = opened.local_operator.scope, opened.ledger.owner(deployment.stream)
+    scope, owner = fleet.local_operator.scope, fleet.ledger.owner(deployment.stream)
     if not authority.may_sign_for_scope(scope, owner, deployment.scope):
         raise _refusal(deployment, handover.ownership_problem(owner or "", scope.name))
-    scope = handover.scope_limits(opened)
+    scope = handover.scope_limits(fleet)
     for workload in deployment.workloads:
         if not authority.scope_covers_workload(scope, workload):
             problem = f"workload {workload.name!r} exceeds permission scope {scope.name!r}"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:
-        target = f" for scope {scope.name!r}" if opened.requested_scope else ""
+        target = f" for scope {scope.name!r}" if fleet.requested_scope else ""
         problem = f"cannot sign {deployment.stream}{target}: {refused.problem}"
         raise TrustError(refused.reason, problem)
     check_network_permissions(deployment, scope)
@@ -444,10 +444,10 @@ def _scope_selectors(scope: Scope) -> str:
 
 
 def _check_conflicts(
-    opened: Fleet, request: DeployRequest, before: Deployment | None, deployment: Deployment
+    fleet: Fleet, request: DeployRequest, before: Deployment | None, deployment: Deployment
 ) -> None:
     """Raise for a service address conflict, or a blue-green host port conflict."""
-    network_policy.check_address_conflicts(opened.ledger.deployments, deployment)
+    network_policy.check_address_conflicts(fleet.ledger.deployments, deployment)
     if before is None or deployment.rollout is None or not deployment.fallback:
         return
     if not strategies.get_strategy(deployment.rollout.strategy).has_two_sets:
@@ -455,10 +455,10 @@ def _check_conflicts(
     old: Deployment | None = before
     if deployment.fallback != before.version:
         try:
-            revisions = opened.hub.revisions(deployment.name)
-            old = old_revisions.fetch_revision(opened, before, deployment.fallback, revisions)
+            revisions = fleet.hub.revisions(deployment.name)
+            old = old_revisions.fetch_revision(fleet, before, deployment.fallback, revisions)
         except TrustError:
-            old = fetch_unverified_revision(opened, deployment.name, deployment.fallback)
+            old = fetch_unverified_revision(fleet, deployment.name, deployment.fallback)
             if old is None:
                 raise
     conflict = port_conflicts.find_blue_green_conflict(old, deployment) if old else None

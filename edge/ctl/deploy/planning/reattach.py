@@ -24,15 +24,15 @@ from edge.placement import Load, data_moves, locality
 from edge.placement.left_behind import LeftBehindVolume
 
 
-def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> PreparedDeploy:
+def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedDeploy:
     """Return an unsigned revision that moves a replica back to the device with its volume.
 
     Raises `CommandExit` if the replica would not move.
     """
     name = deployment_of(volume.slot)
-    opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
-    deployment = current_revision.fetch_current(opened, opened.ledger.deployments[name]).effective
-    rows = planner.fetch_fleet_state(opened, name, deployment.workloads)
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
+    deployment = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective
+    rows = planner.fetch_fleet_state(fleet, name, deployment.workloads)
     problem = f"cannot reattach {volume.name}"
     users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
     if any(data_moves.replication_settings(deployment, each) for each in users):
@@ -42,26 +42,26 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> Prepared
             f" run `edgectl volumes promote {volume.name} --from ID` (see `edgectl volumes`)"
         )
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
-    return prepare_reassignment(opened, rows, volume.slot, volume.node, problem)
+    return prepare_reassignment(fleet, rows, volume.slot, volume.node, problem)
 
 
 def prepare_reassignment(
-    opened: Fleet, rows: FleetStatus, slot: str, node: str, problem: str
+    fleet: Fleet, rows: FleetStatus, slot: str, node: str, problem: str
 ) -> PreparedDeploy:
     """Return an unsigned revision that assigns a replica to ``node``, and copies no data.
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
     """
-    newest = opened.ledger.deployments[deployment_of(slot)]
-    progress = current_revision.fetch_current(opened, newest)
+    newest = fleet.ledger.deployments[deployment_of(slot)]
+    progress = current_revision.fetch_current(fleet, newest)
     current = progress.effective
     if progress.is_rolled_back:
-        planner.fetch_fleet_state(opened, current.name, current.workloads)  # for its secrets
+        planner.fetch_fleet_state(fleet, current.name, current.workloads)  # for its secrets
         basis = f"the new revision is based on revision {current.version}"
         terminal.print_message(f"revision {newest.version} was rolled back, so {basis}")
     elif not progress.is_done:
         _require_no_rollout(rows, progress, problem)
-    revision = opened.store.next_document_version(current.stream)
+    revision = fleet.store.next_document_version(current.stream)
 
     def add_request(workload: Workload) -> Workload:
         if workload.name != workload_of(slot):
@@ -70,7 +70,7 @@ def prepare_reassignment(
 
     slots = [row.slot for row in rows.replicas if row.deployment == current.name]
     rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
-    draft = _prepare_revision(opened, rows, current, add_request)
+    draft = _prepare_revision(fleet, rows, current, add_request)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(Slot(slot)) != node:
         state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
@@ -79,15 +79,15 @@ def prepare_reassignment(
 
 
 def prepare_data_move(
-    opened: Fleet, rows: FleetStatus, unit: Sequence[str], node: str
+    fleet: Fleet, rows: FleetStatus, unit: Sequence[str], node: str
 ) -> PreparedDeploy:
     """Return an unsigned revision that asks a device to move replicas and their data to ``node``.
 
     ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
     """
-    current = opened.ledger.deployments[deployment_of(unit[0])]
+    current = fleet.ledger.deployments[deployment_of(unit[0])]
     problem = f"cannot move {unit[0]} to {node}"
-    _require_no_rollout(rows, current_revision.fetch_current(opened, current), problem)
+    _require_no_rollout(rows, current_revision.fetch_current(fleet, current), problem)
     terms = {row.slot: row.term for row in rows.replicas if row.wanted}
 
     def add_requests(workload: Workload) -> Workload:
@@ -97,7 +97,7 @@ def prepare_data_move(
         return workload
 
     rows = _with_secret_recipient(rows, unit, node)
-    draft = _prepare_revision(opened, rows, current, add_requests)
+    draft = _prepare_revision(fleet, rows, current, add_requests)
     for secret, denied in sorted(draft.secret_changes.denied.items()):
         if node in denied:
             state = f"{node} cannot receive secret {secret}: {denied[node]}"
@@ -128,7 +128,7 @@ def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -
 
 
 def _prepare_revision(
-    opened: Fleet,
+    fleet: Fleet,
     rows: FleetStatus,
     current: Deployment,
     add_request: Callable[[Workload], Workload],
@@ -142,7 +142,7 @@ def _prepare_revision(
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
         is_forced=True,  # a device retries a failed move only for a newer revision
     )
-    return planner.prepare_deploy(opened, request, rows, is_dry=False)
+    return planner.prepare_deploy(fleet, request, rows, is_dry=False)
 
 
 def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:

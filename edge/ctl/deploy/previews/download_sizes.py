@@ -28,16 +28,16 @@ ESTIMATE_LEVEL = 1
 """The zstd level for measuring a layer that is not uploaded yet; the hub's packs are smaller."""
 
 
-def plan_with_download_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan:
+def plan_with_download_sizes(fleet: Fleet, draft: PreparedDeploy) -> DeployPlan:
     """Return the preview with each site's download and, after a first deploy, each replica's."""
     plan = draft.plan
     inputs = draft.impact_input
     devices = site_downloads.images_by_device(plan, inputs)
     needed = {pair for each in devices.values() for pair in (*each.wanted, *each.present)}
     local = draft.uploader.local_images if draft.uploader else {}
-    sharing = {e.name for e in opened.hub.nodes() if not hub_images.lacks_packs(e)}
+    sharing = {e.name for e in fleet.hub.nodes() if not hub_images.lacks_packs(e)}
     with ExitStack() as stack:
-        hub = cache(lambda: stack.enter_context(closing(opened.hub.new_blob_client())))
+        hub = cache(lambda: stack.enter_context(closing(fleet.hub.new_blob_client())))
         on_hub = {platform for image, platform in needed if image.on_hub}
         sizes = {e.manifest: _whole_pack_sizes(hub, e.image_id, local) for e in on_hub}
         remote = {
@@ -50,7 +50,7 @@ def plan_with_download_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan
             remote.update(
                 e for e in unsized if e[1] not in sizes and not e[0].startswith(LOCAL_PREFIX)
             )
-        sizes.update(images.image_resolver(opened).layer_sizes(tuple(sorted(remote)), {}))
+        sizes.update(images.image_resolver(fleet).layer_sizes(tuple(sorted(remote)), {}))
         site_of = {str(name): node.site for name, node in inputs.nodes.items()}
         query = cache(partial(_query_pack_sizes, hub))  # most sites have the same layers
         sites = site_downloads.estimate(devices, site_of, sharing, sizes, query)

@@ -181,7 +181,7 @@ def test_device_from_a_leaked_token_is_not_offered_for_approval(fleet):
             holders.members["n1"].enrolled, member=a.member(N1, voucher="v2")
         ),
     )
-    holders.opened.ledger.uses["v2"] = {N1.id, N2.id}
+    holders.fleet.ledger.uses["v2"] = {N1.id, N2.id}
     holders.prompt_for_recipients(everywhere(), ["token"])
     assert asked == [["n2", "n3"]]
     assert "may have leaked" in holders.devices_ineligible_for_secrets()["n1"]
