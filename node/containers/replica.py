@@ -62,6 +62,15 @@ class Seed(Struct, frozen=True, kw_only=True):
     """Whether another workload writes to the volume, maybe as another user."""
 
 
+class Hold(Struct, frozen=True):
+    """Why a replica is not updated, is not started, or is stopped."""
+
+    code: str
+    effect: Literal["blocks update", "blocks start", "stops"]
+    reason: str
+    """The message for users."""
+
+
 class Replica(Struct, frozen=True, kw_only=True):
     """A replica that this device should run: the operator's workload, as assigned by the hub."""
 
