@@ -10,7 +10,7 @@ import hashlib
 import msgspec
 from msgspec.structs import replace
 
-from edge import documents, envelope
+from edge import decoding, documents, envelope
 from edge.documents import Document, Secret
 from edge.errors import WireError
 from edge.model import Value
@@ -64,18 +64,12 @@ def parse_record(payload_type: str, body: bytes) -> AuditRecord:
     """Parse a payload whose signature was verified; raise `WireError` if it is no record."""
     if payload_type != RECORD_TYPE:
         raise WireError("cannot read an audit record: the payload has another type")
-    try:
-        return msgspec.json.decode(body, type=AuditRecord)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read an audit record: {envelope.excerpt(error)}") from error
+    return decoding.decode(body, AuditRecord, "cannot read an audit record")
 
 
 def summarise_call(name: str, body: str) -> tuple[str, str]:
     """Return the action and the target for the record of a remote call."""
-    try:
-        target = msgspec.json.decode(body or "{}", type=_CallTarget)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the remote call's request: {error}") from error
+    target = decoding.decode(body or "{}", _CallTarget, "cannot read the remote call's request")
     action = "reboot-status" if name == "reboot" and target.has_started else name
     return action, f"{target.deployment}/{target.volume}" if target.volume else target.slot
 

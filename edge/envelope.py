@@ -19,7 +19,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import sealing, text_utils
+from edge import decoding, sealing
 from edge.errors import WireError
 
 ENVELOPE_MAX = 512 * 1024  # twice the largest payload, in base64 and with signatures
@@ -33,7 +33,7 @@ BUNDLE_SIGNATURES_MAX = 1024
 A small device verifies that many in a second; eight per document would take four seconds.
 """
 TYPE_PREFIX = "application/vnd.tutti."
-EXCERPT_MAX = 200  # characters of a peer's error that fit in a log line
+EXCERPT_MAX = decoding.EXCERPT_MAX
 
 
 class Signature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -112,7 +112,7 @@ def _decode(data: bytes) -> tuple[Envelope, bytes]:
         envelope = msgspec.json.decode(data, type=Envelope)
         body = envelope.body
         is_canonical = encode(envelope) == data and len(body) <= PAYLOAD_MAX
-    except (msgspec.MsgspecError, binascii.Error, RecursionError, ValueError) as error:
+    except (binascii.Error, ValueError, *decoding.DECODE_ERRORS) as error:
         raise WireError(f"cannot read a signed document's envelope: {excerpt(error)}") from error
     if not is_canonical or len(envelope.signatures) > SIGNATURES_MAX:
         raise WireError("cannot read a signed document: its envelope is not canonical JSON")
@@ -121,7 +121,7 @@ def _decode(data: bytes) -> tuple[Envelope, bytes]:
 
 def excerpt(error: Exception) -> str:
     """Return an error's text, shortened and sanitised because it may quote untrusted input."""
-    return text_utils.replace_unprintable(str(error)[:EXCERPT_MAX])
+    return decoding.excerpt(error)
 
 
 def signers(envelope: Envelope) -> frozenset[str]:
@@ -151,10 +151,7 @@ def unbundle(data: bytes) -> tuple[bytes, ...]:
     """Split a batch message into its signed documents; raise `WireError` if over a limit."""
     if len(data) > BUNDLE_MAX:
         raise WireError(f"cannot read a document bundle of {len(data)} bytes: too large")
-    try:
-        documents = msgspec.json.decode(data, type=Bundle).documents
-    except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot read a bundle: {excerpt(error)}") from error
+    documents = decoding.decode(data, Bundle, "cannot read a bundle").documents
     if len(documents) > BUNDLE_COUNT_MAX:
         raise WireError(f"cannot read a bundle of {len(documents)} documents: too many")
     count = data.count(b'"sig"')

@@ -13,6 +13,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
+from edge import decoding
+
 PROTOCOL_VERSION = 1
 DATAGRAM_BYTES_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
 ID_HASH_BYTES = 8
@@ -178,7 +180,7 @@ def decode(content: bytes) -> Payload | None:
     """Decode a decrypted payload; return None if it is invalid."""
     try:
         return _decoder.decode(content)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except decoding.DECODE_ERRORS:
         return None
 
 
@@ -191,7 +193,7 @@ def decode_gossip_entry(content: bytes) -> GossipEntry | None:
     """Decode a single gossip entry; return None if it is invalid."""
     try:
         return _entry_decoder.decode(content[:DATAGRAM_BYTES_MAX])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except decoding.DECODE_ERRORS:
         return None
 
 

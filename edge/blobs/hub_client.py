@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import text_utils
+from edge import decoding, text_utils
 from edge.api import blobs as api
 from edge.api.blobs import BlobQuery, BlobQueryResult, FollowerReport, LeaderImages, UploadStatus
 from edge.blobs import image_index, packs
@@ -251,10 +251,7 @@ class BlobClient:
             raise
 
     def _decode(self, response: http.client.HTTPResponse, kind: type[ResponseT]) -> ResponseT:
-        try:
-            return msgspec.json.decode(self._read(response), type=kind)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-            raise WireError(f"cannot read the hub's response: {error}") from error
+        return decoding.decode(self._read(response), kind, "cannot read the hub's response")
 
 
 def device_login(device: str, sign: Callable[[bytes], bytes]) -> Login:

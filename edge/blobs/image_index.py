@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
+from edge import decoding
 from edge.errors import WireError
 
 CONFIG_MAX_BYTES = 1 << 20
@@ -21,7 +22,6 @@ LAYERS_MAX = 128  # more than Docker allows
 MANIFEST_MEDIA_TYPE = "application/vnd.oci.image.manifest.v1+json"
 CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 TAR_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar"
-_DECODE_ERRORS = (msgspec.MsgspecError, UnicodeError, RecursionError)
 _Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
 _Size = Annotated[int, Meta(ge=0, le=1 << 50)]
 
@@ -78,7 +78,7 @@ def diff_ids(config: bytes) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers that an image configuration lists."""
     try:
         return msgspec.json.decode(config, type=_Config).rootfs.diff_ids or ()
-    except _DECODE_ERRORS as error:
+    except decoding.DECODE_ERRORS as error:
         raise WireError(f"cannot read the image configuration: {error}") from error
 
 
@@ -105,10 +105,9 @@ def encode_index(index: ImageIndex) -> bytes:
 
 def decode_index(data: bytes, image_id: str) -> ImageIndex:
     """Decode an image index; raise `WireError` unless it describes the image with this ID."""
-    try:
-        index = msgspec.msgpack.decode(data, type=ImageIndex)
-    except _DECODE_ERRORS as error:
-        raise WireError(f"cannot read the index of image {image_id}: {error}") from error
+    index = decoding.decode(
+        data, ImageIndex, f"cannot read the index of image {image_id}", codec=decoding.MSGPACK
+    )
     if index.image_id != image_id:
         raise WireError(f"cannot use image {image_id}: received {index.image_id} instead")
     if len(diff_ids(index.config)) != len(index.sizes):

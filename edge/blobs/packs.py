@@ -18,6 +18,7 @@ from typing import Annotated, Protocol, TypeVar
 import msgspec
 from msgspec import Meta
 
+from edge import decoding
 from edge.errors import WireError
 
 if sys.version_info >= (3, 14):
@@ -210,10 +211,13 @@ def record_size(start: bytes) -> int:
 
 def decode_record(record: bytes, kind: type[RecordT]) -> RecordT:
     """Decode a result of `read_record` as a `Header` or a `Piece`."""
-    try:
-        return msgspec.msgpack.decode(memoryview(record)[_LENGTH.size :], type=kind)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise InvalidPackError(f"a record is malformed: {error}") from error
+    return decoding.decode(
+        memoryview(record)[_LENGTH.size :],
+        kind,
+        "a record is malformed",
+        codec=decoding.MSGPACK,
+        raises=InvalidPackError,
+    )
 
 
 def _read_exactly(pack: Stream, size: int) -> bytes:

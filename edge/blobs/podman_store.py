@@ -10,6 +10,8 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
+
 READABLE_DRIVERS = ("overlay", "vfs")
 
 
@@ -82,7 +84,7 @@ def images_with_layers(store: Path, diff_ids: Collection[str]) -> tuple[str, ...
 def _read(store: Path, pattern: str) -> Mapping[str, StorageEntry]:
     entries: dict[str, StorageEntry] = {}
     for file in store.glob(pattern):
-        with suppress(OSError, msgspec.MsgspecError, UnicodeError):
+        with suppress(OSError, *decoding.DECODE_ERRORS):
             listed = msgspec.json.decode(file.read_bytes(), type=list[StorageEntry])
             entries |= {each.id: each for each in listed}
     return entries

@@ -20,6 +20,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import image_index, podman_store
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.podman_store import StorageEntry
@@ -86,7 +87,7 @@ class StoredLayer:
             if not self._blocks:
                 self._load_tar_split()
             return b"".join(self._read_parts(offset, min(offset + length, self.size)))
-        except (OSError, EOFError, ValueError, zlib.error, msgspec.MsgspecError) as error:
+        except (OSError, EOFError, ValueError, zlib.error, *decoding.DECODE_ERRORS) as error:
             problem = f"cannot read layer {self._entry.diff_digest} in {self._store}"
             raise StoreError(f"{problem}: {error}") from error
 

@@ -20,7 +20,7 @@ from typing import Annotated, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import envelope, sealing
+from edge import decoding, sealing
 from edge.errors import TrustError, WireError
 from edge.units import MIB
 
@@ -39,7 +39,6 @@ FOLDER_NAME = re.compile(r"tutti-(?P<site>[a-z0-9-]{1,63})-(?P<number>[0-9]{4,9}
 FILE_NAME = re.compile(
     r"(.+\.box|packs-\d+\.bin|catalog\.bin|index\.json)(\.part)?|\._.+|\.DS_Store"
 )
-_DECODE_ERRORS = (msgspec.MsgspecError, UnicodeError, RecursionError)
 
 _T = TypeVar("_T")
 _Name = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}\Z")]
@@ -134,8 +133,8 @@ def decode_index(data: bytes) -> BundleIndex:
             problem = f"the bundle has format {version}, but this release reads {FORMAT_VERSION}"
             raise BundleError(f"{problem}; export it with edgectl of the same release")
         return msgspec.json.decode(data, type=BundleIndex)
-    except _DECODE_ERRORS as error:
-        raise damaged(INDEX_FILE, envelope.excerpt(error)) from error
+    except decoding.DECODE_ERRORS as error:
+        raise damaged(INDEX_FILE, decoding.excerpt(error)) from error
 
 
 def seal_documents(documents: DeviceDocuments, seal_key: str) -> bytes:
@@ -174,5 +173,5 @@ def damaged(name: str, problem: str) -> BundleError:
 def _decode(data: bytes, kind: type[_T], name: str) -> _T:
     try:
         return msgspec.msgpack.decode(data, type=kind)
-    except _DECODE_ERRORS as error:
-        raise damaged(name, envelope.excerpt(error)) from error
+    except decoding.DECODE_ERRORS as error:
+        raise damaged(name, decoding.excerpt(error)) from error

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import envelope, sealing
+from edge import decoding, envelope, sealing
 from edge.bundles import layout, media
 from edge.errors import TrustError
 
@@ -24,7 +24,7 @@ def open_report(box: bytes, hub_key: sealing.Opener) -> bytes | None:
     """Return the signed report in a file, or None if it is damaged or for another hub."""
     try:
         keys, report = msgspec.msgpack.decode(box, type=tuple[list[bytes], bytes])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except decoding.DECODE_ERRORS:
         return None
     for sealed_key in keys[: envelope.SIGNATURES_MAX * 2]:
         with suppress(TrustError):

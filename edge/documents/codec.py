@@ -6,13 +6,12 @@ from types import MappingProxyType
 
 import msgspec
 
-from edge import envelope, model, sealing
+from edge import decoding, envelope, model, sealing
 from edge.documents import canonical, kinds, lenient, schemas
 from edge.documents.base import Document
 from edge.documents.voices import Report
 from edge.errors import WireError
 
-DECODE_ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
 TOLD = frozenset({Report})
 """Status report types, which are decoded leniently because a newer sender may add
 fields. All other documents are instructions and must be understood completely."""
@@ -52,7 +51,7 @@ def parse(payload_type: str, body: bytes) -> Document:
     shape = SHAPES.get(payload_type) or _type_for_later_schema(payload_type)
     try:
         document = msgspec.json.decode(body, type=shape)
-    except DECODE_ERRORS as error:
+    except decoding.DECODE_ERRORS as error:
         return _parse_leniently(body, shape, error)
     if encode(canonical.canonicalise(document)) != body or type_of(document) != payload_type:
         raise WireError(f"cannot read a {kind_of(shape)}: not in its regular (canonical) encoding")
@@ -82,9 +81,9 @@ def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Do
     if shape in TOLD:
         try:
             return lenient.decode_known_fields(body, shape)
-        except (*DECODE_ERRORS, LookupError) as other:
+        except (*decoding.DECODE_ERRORS, LookupError) as other:
             error = other
-    reason = envelope.excerpt(error)
+    reason = decoding.excerpt(error)
     raise WireError(f"cannot read a {kind_of(shape)}: {reason}") from error
 
 
@@ -109,5 +108,5 @@ def _round_trip(document: Document) -> Document:
     try:
         shape = type(document)
         return canonical.canonicalise(msgspec.json.decode(encode(document), type=shape))
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         raise WireError(f"cannot sign a {kind_of(type(document))}: {error}") from error

@@ -14,6 +14,7 @@ from typing import TypeVar, cast, get_args
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
+from edge import decoding
 from edge.documents import kinds, voices
 from edge.documents.base import struct_fields
 from edge.documents.upgrades import UpgradeStatus
@@ -181,9 +182,8 @@ def encode_schema_announcement(number: int) -> bytes:
 
 def decode_schema_announcement(payload: bytes) -> Notice:
     """Decode a hub's schema announcement; assume version 1 if it is unreadable."""
-    try:
-        announced = msgspec.json.decode(payload, type=Notice)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    announced = decoding.try_decode(payload, Notice)
+    if announced is None:
         return Notice(schema=FIRST_SCHEMA, hub=FIRST_SCHEMA)
     number = max(FIRST_SCHEMA, announced.schema)
     return Notice(schema=number, hub=max(number, announced.hub))
@@ -213,9 +213,8 @@ def restore_upgrade_status(report: Report) -> Report:
     if not pieces:
         return report
     text = "".join(each.removeprefix(UPGRADE_PREFIX) for each in pieces)
-    try:
-        status = msgspec.json.decode(text, type=UpgradeStatus)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    status = decoding.try_decode(text, UpgradeStatus)
+    if status is None:
         return report
     others = tuple(each for each in report.schemas if each not in pieces)
     return structs.replace(report, schemas=others, upgrade=status)

@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 import msgspec
 
 import edge
+from edge import decoding
 from edge.documents import schemas
 from edge.documents.upgrades import RELEASES_MAX, Release, ReleaseBlob
 from edge.errors import ImageError
@@ -158,7 +159,7 @@ def _file_digest(path: Path) -> tuple[int, str]:
 
 
 def _load(entry: Path) -> BuiltRelease | None:
-    with suppress(OSError, msgspec.MsgspecError):
+    with suppress(OSError, *decoding.DECODE_ERRORS):
         content = (entry / RELEASE_FILE).read_bytes()
         return BuiltRelease(msgspec.json.decode(content, type=Release), entry)
     return None

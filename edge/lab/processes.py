@@ -17,7 +17,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.errors import LabError, StoreError
 from edge.lab import programs
 
@@ -113,7 +113,7 @@ def load_process_record(path: Path) -> ProcessRecord | None:
     try:
         content = files.read(path, at_most=MAX_PROCESS_RECORD_BYTES)
         process = msgspec.json.decode(content, type=ProcessRecord) if content else None
-    except (StoreError, msgspec.MsgspecError):
+    except (StoreError, *decoding.DECODE_ERRORS):
         return None
     return process if process and is_alive(process) else None
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.errors import LabError, StoreError
 from edge.lab import layout
 from edge.lab.layout import LabLayout, NodeSpec
@@ -61,7 +61,7 @@ def load_lab(name: str, home: Path) -> LabLayout | None:
     try:
         content = files.read(path, at_most=MAX_LAB_RECORD_BYTES)
         return None if content is None else _decode(content, name, home)
-    except (StoreError, msgspec.MsgspecError) as error:
+    except (StoreError, *decoding.DECODE_ERRORS) as error:
         advice = f"remove the lab with `edgectl lab down --name {name}`"
         raise LabError(f"cannot read {path}: {error}; {advice}") from error
 

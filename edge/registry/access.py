@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
+from edge import decoding
 from edge.errors import WireError
 
 DOCKER_HUB = "docker.io"
@@ -126,7 +127,7 @@ def decode_registry_access(content: bytes) -> RegistryAccess:
     """Decode stored access settings; raise `WireError` if they are invalid."""
     try:
         return msgspec.json.decode(content, type=RegistryAccess)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except decoding.DECODE_ERRORS:
         # Without the cause: it may quote the password.
         raise WireError("cannot read the stored registry credentials: they are damaged") from None
 

@@ -33,7 +33,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from edge import tls
+from edge import decoding, tls
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.registry import challenges, error_responses
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess, api_host
@@ -322,10 +322,7 @@ class RegistryClient:
             if response.status != HTTP_OK:
                 raise self._error(response, "")
             content = response.read_body()
-        try:
-            token = msgspec.json.decode(content, type=_Token)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-            raise WireError(f"cannot read the registry login token from {at}: {error}") from error
+        token = decoding.decode(content, _Token, f"cannot read the registry login token from {at}")
         return token.token or token.access_token
 
     def _basic(self) -> str:

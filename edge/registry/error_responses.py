@@ -4,7 +4,7 @@ from email.utils import parsedate_to_datetime
 
 import msgspec
 
-from edge import text_utils
+from edge import decoding, text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
 from edge.units import format_duration
 
@@ -98,9 +98,8 @@ def parse_retry_after(retry_after: str, now: float) -> float:
 
 def _error_message(body: bytes) -> str:
     """Return the registry's own error message, sanitised for display."""
-    try:
-        parsed = msgspec.json.decode(body, type=_ErrorBody)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    parsed = decoding.try_decode(body, _ErrorBody)
+    if parsed is None:
         return ""
     message = next((each.message for each in parsed.errors if each.message), parsed.details)
     return text_utils.to_single_line(message, ERROR_MESSAGE_LENGTH_MAX).rstrip(".")

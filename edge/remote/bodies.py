@@ -9,6 +9,7 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta
 
+from edge import decoding
 from edge.errors import WireError
 from edge.model import Value
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
@@ -325,7 +326,7 @@ def decode_request_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
     """Decode a request body; raise `WireError` if it does not match ``shape``."""
     try:
         return msgspec.json.decode(body, type=shape)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         problem = f"cannot read the remote call's request: {error}"
         raise WireError(f"{problem}; this device's edge-node may be older than edgectl") from error
 
@@ -336,7 +337,4 @@ def target_replica_id(body: str) -> str:
     class _Any(msgspec.Struct):
         slot: SlotName
 
-    try:
-        return msgspec.json.decode(body, type=_Any).slot
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot identify the target container: {error}") from error
+    return decoding.decode(body, _Any, "cannot identify the target container").slot

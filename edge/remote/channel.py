@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from edge import decoding
 from edge.errors import WireError
 from edge.sealing import PairKey
 
@@ -163,7 +164,7 @@ def _end(kind: bytes, rest: bytes) -> RemoteCallResult:
     try:
         if kind == END_RECORD:
             return msgspec.json.decode(rest, type=RemoteCallResult)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise WireError("cannot read the result of the remote call") from error
     raise WireError("cannot read remote call data: unknown message type")
 

@@ -11,6 +11,8 @@ from typing import Any
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
+
 Packet = Mapping[str, str | int]
 """The known properties of a packet, by nft's name for them, such as ``ip saddr``."""
 Statement = dict[str, Any]
@@ -42,7 +44,7 @@ def parse_tables(ruleset: str) -> list[Table]:
     """Return the active IPv4 tables of a ruleset; none if it is not nft's JSON."""
     try:
         entries = msgspec.json.decode(ruleset)["nftables"]
-    except msgspec.DecodeError:
+    except decoding.DECODE_ERRORS:
         return []
     tables: dict[str, Table] = {}
     for kind, body in (item for entry in entries for item in entry.items()):

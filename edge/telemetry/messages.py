@@ -15,7 +15,7 @@ from typing import TypeGuard
 import msgspec
 from msgspec import Struct
 
-from edge import topics
+from edge import decoding, topics
 from edge.names import DeploymentName, FleetName, NodeName, WorkloadName, is_name
 from edge.telemetry import keys
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
@@ -78,9 +78,8 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
     """
     if len(payload) > PAYLOAD_MAX:
         return None
-    try:
-        fields = msgspec.json.decode(payload, type=dict[str, object])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    fields = decoding.try_decode(payload, dict[str, object])
+    if fields is None:
         return None
     workload = _workload(leaf, fields)
     is_past = leaf == BUFFERED_TOPIC_SUFFIX

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct, field, structs
 
+from edge import decoding
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
@@ -73,7 +73,7 @@ class AlertEvaluator(Struct, kw_only=True):
         encoded = self.writer.get_db_metadata(ALERTS_DB_KEY) or "{}"
         try:
             stored = storage.decode_alerts(encoded)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        except decoding.DECODE_ERRORS:
             problem = "cannot read stored alerts; starting with no alerts"
             self.writer.emit_event("damaged", ALERTS_DB_KEY, problem)
             stored = AlertList()

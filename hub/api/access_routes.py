@@ -11,6 +11,7 @@ from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
+from edge import decoding
 from edge.api.access import Certificates
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.errors import RequestError
@@ -118,7 +119,7 @@ async def _read_link_request(request: Request) -> LinkWish:
     body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
-    except (msgspec.MsgspecError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise requests.malformed_request_error(str(error)) from error
 
 

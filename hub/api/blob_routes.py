@@ -13,6 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 
+from edge import decoding
 from edge.api import blobs as api
 from edge.api.blobs import BlobQuery, FollowerReport, LeaderImages
 from edge.blobs import image_index
@@ -193,7 +194,7 @@ class BlobRoutes:
             body = await requests.read_body(request, limit, hold)
         try:
             return msgspec.json.decode(body, type=kind)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        except decoding.DECODE_ERRORS as error:
             raise requests.malformed_request_error(str(error)) from error
 
     async def _upload(

@@ -7,6 +7,7 @@ from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
+from edge import decoding
 from edge.api.bundles import ImportedReport, ReportFile
 from edge.bundles import reports
 from edge.errors import RequestError
@@ -59,7 +60,7 @@ class BundleRoutes(Struct):
             body = await requests.read_body(request, REPORT_REQUEST_MAX_BYTES, hold)
         try:
             box = msgspec.json.decode(body, type=ReportFile).box
-        except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
+        except decoding.DECODE_ERRORS as error:
             raise requests.malformed_request_error(str(error)) from error
         report = reports.open_report(box, self.writer.identity.key)
         if report is None:

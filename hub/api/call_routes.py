@@ -12,7 +12,7 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge import audit, envelope
+from edge import audit, decoding, envelope
 from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.documents import schemas
@@ -161,7 +161,7 @@ def _decode_frames(body: bytes) -> tuple[tuple[RemoteCallFrame, ...], str]:
     try:
         outbound = msgspec.json.decode(body, type=Outbound)
         return tuple(map(frames.decode, outbound.frames)), outbound.audit
-    except (msgspec.MsgspecError, UnicodeError, RecursionError, WireError) as error:
+    except (WireError, *decoding.DECODE_ERRORS) as error:
         raise requests.malformed_request_error(f"invalid call frames: {error}") from error
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.blobs.image_index import is_digest
 from edge.errors import StoreError
 from hub.blobs import retention
@@ -34,7 +34,7 @@ class GarbageCollector:
         self._store = store
         self._path = Path(store.folder, USAGE_FILE)
         self._saved = _Usage()
-        with suppress(OSError, msgspec.MsgspecError, UnicodeError):
+        with suppress(OSError, *decoding.DECODE_ERRORS):
             self._saved = msgspec.json.decode(self._path.read_bytes(), type=_Usage)
         self.references = self._saved.references
         self._ages = self._saved.ages

@@ -25,7 +25,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct, structs
 
-from edge import files
+from edge import decoding, files
 from edge.blobs.image_index import Layer, is_digest
 from edge.errors import RequestError
 from edge.units import GIB, format_size
@@ -236,7 +236,7 @@ def _read_record(path: Path, kind: type[RecordT], scope: str) -> RecordT | None:
     """Return the record beside a file. A damaged one counts as missing, so a push repairs it."""
     try:
         record = msgspec.json.decode(path.with_suffix(".json").read_bytes(), type=kind)
-    except (OSError, msgspec.MsgspecError, UnicodeError):
+    except (OSError, *decoding.DECODE_ERRORS):
         return None
     return record if (not scope or scope in record.scopes) and path.exists() else None
 

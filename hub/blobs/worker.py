@@ -21,7 +21,7 @@ from typing import assert_never
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.api.blobs import UploadStatus
 from edge.blobs import deltas
 from edge.errors import RequestError, StoreError, WireError
@@ -102,7 +102,7 @@ def main() -> None:
     queues = defaultdict[object, ThreadPoolExecutor](partial(ThreadPoolExecutor, 1))
     stdin = sys.stdin.buffer
     output_lock = threading.Lock()
-    with suppress(KeyboardInterrupt, msgspec.DecodeError):  # the hub is exiting
+    with suppress(KeyboardInterrupt, *decoding.DECODE_ERRORS):  # the hub is exiting
         while prefix := stdin.read(jobs.LENGTH.size):
             request = msgspec.msgpack.decode(stdin.read(int.from_bytes(prefix)), type=JobRequest)
             if not queues:

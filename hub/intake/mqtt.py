@@ -14,10 +14,9 @@ No I/O happens here: each message updates ``state`` and returns its effects.
 from collections import Counter
 from typing import TypeVar
 
-import msgspec
 from msgspec import Struct, field, structs
 
-from edge import text_utils, topics
+from edge import decoding, text_utils, topics
 from edge.api.hub import Event
 from edge.documents import Report, schemas
 from edge.errors import WireError
@@ -467,10 +466,7 @@ def _record_load(state: HubState, node: NodeName, metrics: MetricsMessage, now: 
 def _decode(payload: bytes, limit: int, message_type: type[DecodedMessageT]) -> DecodedMessageT:
     if len(payload) > limit:
         raise WireError(f"cannot read a message of {len(payload)} bytes: the limit is {limit}")
-    try:
-        return msgspec.json.decode(payload, type=message_type)
-    except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
-        raise WireError(f"cannot read a message: {error}") from error
+    return decoding.decode(payload, message_type, "cannot read a message")
 
 
 def _is_moving_data(state: HubState, device: str) -> bool:

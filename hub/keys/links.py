@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from edge import decoding
 from edge.api.links import LinkRow, LinkScope
 from edge.health_rules import SHORT_LIFETIME_MAX
 from edge.trust import Ledger
@@ -42,10 +43,7 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
 
 def decode_share_links(text: str) -> tuple[ShareLink, ...]:
     """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
-    try:
-        return msgspec.json.decode(text or "[]", type=tuple[ShareLink, ...])
-    except (msgspec.MsgspecError, RecursionError):
-        return ()
+    return decoding.try_decode(text or "[]", tuple[ShareLink, ...]) or ()
 
 
 def encode_share_links(links: Sequence[ShareLink]) -> str:

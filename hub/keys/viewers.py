@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
 from edge.api.access import CertificateRow
 from edge.documents import CertificateRequest, Trust
 from edge.trust import Accepted, Ledger, authority
@@ -122,7 +123,4 @@ def add_revoked_keys(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
 
 def _decode_signers(stored: str) -> dict[str, frozenset[str]]:
     """Decode who requested each certificate. Corrupt data yields no entries, which fails safe."""
-    try:
-        return msgspec.json.decode(stored, type=dict[str, frozenset[str]])
-    except (msgspec.MsgspecError, RecursionError):
-        return {}
+    return decoding.try_decode(stored, dict[str, frozenset[str]]) or {}

@@ -4,6 +4,7 @@ from collections.abc import Collection
 
 import msgspec
 
+from edge import decoding
 from hub.fleet.revisions import RevisionHistory, RevisionSet
 from hub.rollouts.manager import RolloutRecords
 
@@ -32,7 +33,4 @@ def encode_rolled_back(revisions: RevisionSet | None) -> dict[str, str]:
 
 def decode_rolled_back(text: str) -> RevisionSet:
     """Decode the database entry. It only labels the history, so corrupt data counts as empty."""
-    try:
-        return msgspec.json.decode(text, type=RevisionSet)
-    except (msgspec.MsgspecError, RecursionError):
-        return frozenset()
+    return decoding.try_decode(text, RevisionSet) or frozenset()

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from hub.broker.hub_client import HubMqttClient
 from hub.keys.identity import CA_CERT_FILE
@@ -47,7 +47,7 @@ def read_health(config: Settings) -> HubHealth | None:
     context.check_hostname = False
     host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
     connection = http.client.HTTPSConnection(host, api.port, timeout=10, context=context)
-    with suppress(OSError, http.client.HTTPException, msgspec.MsgspecError), closing(connection):
+    with suppress(OSError, http.client.HTTPException, *decoding.DECODE_ERRORS), closing(connection):
         connection.request("GET", "/v1/hub")
         if connection.getresponse().status == http.client.OK:
             content = files.read_small_file_or_empty(HEALTH_FILE)

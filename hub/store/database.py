@@ -22,7 +22,7 @@ import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
-from edge import files
+from edge import decoding, files
 from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import kinds
@@ -376,17 +376,15 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
 
 
 def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
-    try:
-        memory = msgspec.json.decode(row["memory"], type=RolloutProgress)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    memory = decoding.try_decode(row["memory"], RolloutProgress)
+    if memory is None:
         return None
     return RolloutRecord(version=row["version"], memory=memory)
 
 
 def _evidence(row: Mapping[str, Any]) -> RolloutHealthReports | None:
-    try:
-        evidence = msgspec.json.decode(row["proofs"], type=RolloutHealthReports)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    evidence = decoding.try_decode(row["proofs"], RolloutHealthReports)
+    if evidence is None:
         return None
     is_intact = all(each.report.matches_digest for each in evidence.all_health_reports)
     return evidence if is_intact else None

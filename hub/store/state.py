@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct, field
 
-from edge import model
+from edge import decoding, model
 from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report, kinds
 from edge.names import NodeName, Slot
 from edge.placement import Placement
@@ -390,7 +390,4 @@ def _replay_report(state: HubState, row: DeviceReportRow) -> None:
 
 
 def _facts(content: bytes) -> model.Facts | None:
-    try:
-        return msgspec.json.decode(content, type=model.Facts) if content else None
-    except msgspec.MsgspecError:
-        return None  # a later report will contain them again
+    return decoding.try_decode(content or b"", model.Facts)  # a later report repairs them

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from hub.telemetry import block
 from hub.telemetry.history import RETENTION, MetricsHistory
@@ -109,7 +109,7 @@ def load_history(history: MetricsHistory, state: Path, now: float, log: LogFunct
                 blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
                 for node, part in _slices(path, data, blocks):
                     history.load_saved_hour(node, hour, part)
-            except (StoreError, OSError, msgspec.MsgspecError) as error:
+            except (StoreError, OSError, *decoding.DECODE_ERRORS) as error:
                 log(f"charts will miss an hour of metrics: cannot read {path}: {error}")
     saved = _load_custom_series(state / TELEMETRY_FOLDER / CUSTOM_SERIES_FILE, log)
     history.rebuild_latest_values(saved)
@@ -126,7 +126,7 @@ def _load_custom_series(path: Path, log: LogFunction) -> dict[str, dict[str, Ser
     try:
         data = files.read(path, at_most=FILE_MAX_BYTES)
         return msgspec.msgpack.decode(data, type=dict[str, dict[str, Series]]) if data else {}
-    except (StoreError, OSError, UnicodeError, msgspec.MsgspecError) as error:
+    except (StoreError, OSError, *decoding.DECODE_ERRORS) as error:
         log(f"rarely posted metrics may have gaps: cannot read {path}: {error}")
         return {}
 

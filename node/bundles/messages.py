@@ -10,6 +10,7 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from edge import decoding
 from edge.bundles.layout import DEVICE_FILE_MAX_BYTES
 from netmesh.wire import APP_MESSAGE_BYTES_MAX
 
@@ -74,10 +75,7 @@ def decode(body: bytes, kind: type[_T]) -> _T | None:
     """Decode a gossip entry or a message; return None if it is malformed."""
     if len(body) > APP_MESSAGE_BYTES_MAX:
         return None
-    try:
-        return msgspec.msgpack.decode(body, type=kind)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return None
+    return decoding.try_decode(body, kind, codec=decoding.MSGPACK)
 
 
 def digest(content: bytes) -> bytes:

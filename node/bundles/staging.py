@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 from edge.bundles import layout, reader
 from edge.bundles.layout import IndexEntry
 from edge.bundles.reader import OfflineBundle
@@ -58,7 +58,7 @@ class Staging(Struct, frozen=True):
 
     def read_record(self) -> ImportRecord | None:
         """Return the last import, or None if there is none or its record is damaged."""
-        with suppress(StoreError, msgspec.MsgspecError):
+        with suppress(StoreError, *decoding.DECODE_ERRORS):
             content = checksum.read_and_verify(self.folder / RECORD_FILE, at_most=RECORD_MAX_BYTES)
             return msgspec.json.decode(content or b"", type=ImportRecord)
         return None

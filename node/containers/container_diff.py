@@ -2,8 +2,7 @@
 
 from contextlib import suppress
 
-import msgspec
-
+from edge import decoding
 from edge.errors import EdgeError
 from node.containers import host_folders, written_files
 from node.containers.podman_api import PodmanApi
@@ -29,7 +28,7 @@ def list_written_files(api: PodmanApi, container: str) -> tuple[str, ...]:
 
 
 def _is_folder(api: PodmanApi, container: str, path: str) -> bool:
-    with suppress(EdgeError, ValueError, msgspec.MsgspecError):
+    with suppress(EdgeError, ValueError, *decoding.DECODE_ERRORS):
         if status := host_folders.stat_path(api, container, path):
             return bool(status[0] & host_folders.FOLDER_MODE_BIT)
     return False

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from edge import decoding
 from edge.errors import EdgeError
 from edge.model import MIB
 from node.containers.podman_api import PodmanApi, PodmanRequest
@@ -114,7 +115,7 @@ class ExitTracker:
         lines = self._api.send_request(PodmanRequest("GET", "/events", query)).body.splitlines()
         try:
             return int(msgspec.json.decode(lines[-1])["Actor"]["Attributes"]["containerExitCode"])
-        except (msgspec.MsgspecError, LookupError, TypeError, ValueError):
+        except (LookupError, TypeError, ValueError, *decoding.DECODE_ERRORS):
             return None
 
     def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:

@@ -25,6 +25,7 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
+from edge import decoding
 from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
 from edge.install import extras
@@ -75,7 +76,7 @@ class PodmanReply(NamedTuple):
         """Return the decoded body; raise `RuntimeFailure` if it is not JSON."""
         try:
             return msgspec.json.decode(self.body)
-        except msgspec.MsgspecError as error:
+        except decoding.DECODE_ERRORS as error:
             raise RuntimeFailure(f"cannot read Podman's answer: {error}") from error
 
 
@@ -243,7 +244,7 @@ def error_message(response: PodmanReply) -> str:
     """Return Podman's error message as one line."""
     try:
         text = str(msgspec.json.decode(response.body)["message"])
-    except (msgspec.MsgspecError, KeyError, TypeError):
+    except (KeyError, TypeError, *decoding.DECODE_ERRORS):
         text = response.body.decode("utf-8", "replace") or f"status {response.status}"
     if missing := MISSING_PATH_PATTERN.search(text):
         text = f"{missing[1]} does not exist on this device: create it, or use a volume"

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, assert_never, cast
 
 import msgspec
 
-from edge import image_keys
+from edge import decoding, image_keys
 from edge.documents import Deployment
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
@@ -397,10 +397,12 @@ class PodmanRuntime:
     def _observe(self, images: tuple[str, ...]) -> RuntimeSnapshot:
         with self._creations.listing() as creating:
             answer = self._api.send_request(podman_api.LIST_CONTAINERS_REQUEST)
-            try:
-                listed = msgspec.json.decode(answer.body, type=list[_Listed])
-            except msgspec.MsgspecError as error:
-                raise RuntimeFailure(f"cannot parse Podman's container list: {error}") from error
+            listed = decoding.decode(
+                answer.body,
+                list[_Listed],
+                "cannot parse Podman's container list",
+                raises=RuntimeFailure,
+            )
             names = [name for entry in listed for name in entry.names or ()]
             self._exits.prune(entry.id for entry in listed)
             self.logs.prune((*names, *self._recreating, *creating))

@@ -1,10 +1,11 @@
 """The label that says where a diverged volume came from. Release 0.3.0 wrote none."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 
 import msgspec
 from msgspec import Struct
+
+from edge import decoding
 
 LABEL = "tutti.set-aside"
 
@@ -34,6 +35,4 @@ class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def read_label(labels: Mapping[str, str] | None) -> SetAside | None:
     """Return the origin in a volume's labels, if they have one."""
-    with suppress(msgspec.MsgspecError):
-        return msgspec.json.decode((labels or {}).get(LABEL, ""), type=SetAside)
-    return None
+    return decoding.try_decode((labels or {}).get(LABEL, ""), SetAside)

@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
@@ -30,7 +31,7 @@ class VolumeStore:
         body = self._api.send_request(PodmanRequest("GET", "/volumes/json")).body
         try:
             listed = msgspec.json.decode(body, type=list[PodmanVolume] | None)
-        except msgspec.MsgspecError as error:
+        except decoding.DECODE_ERRORS as error:
             raise RuntimeFailure(f"cannot read Podman's volumes: {error}") from error
         return VolumeListing(listed or ())
 

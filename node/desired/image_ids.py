@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import StoreError
 from edge.names import Digest
 from edge.placement import platforms
@@ -29,7 +30,7 @@ class ImageIdCache:
         """Load the cache; a damaged file counts as empty."""
         self._path = folder / IMAGE_IDS_FILE
         self._ids: dict[str, str] = {}
-        with suppress(StoreError, msgspec.MsgspecError, UnicodeError):
+        with suppress(StoreError, *decoding.DECODE_ERRORS):
             content = checksum.read_and_verify(self._path, at_most=MAX_CACHE_FILE_BYTES)
             self._ids = msgspec.json.decode(content or b"{}", type=dict[Digest, Digest])
 

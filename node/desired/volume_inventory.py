@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.documents import Deployment
 from edge.documents.voices import REPORTED_VOLUMES_MAX
 from edge.errors import EdgeError, StoreError
@@ -89,12 +90,12 @@ class VolumeInventory:
         self._on_removed = on_removed
         self._known: tuple[VolumeStatus, ...] | None = None
         self._listed: tuple[object, float] | None = None
-        with suppress(StoreError, msgspec.MsgspecError):
+        with suppress(StoreError, *decoding.DECODE_ERRORS):
             if content := checksum.read_and_verify(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
                 self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
         self._terms_path = folder / VOLUME_TERMS_FILE
         self._history: volume_terms.History = {}
-        with suppress(StoreError, msgspec.MsgspecError):
+        with suppress(StoreError, *decoding.DECODE_ERRORS):
             content = checksum.read_and_verify(self._terms_path, at_most=MAX_INVENTORY_FILE_BYTES)
             self._history = msgspec.json.decode(content or b"{}", type=volume_terms.History)
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from edge import decoding
 from edge.placement import cdi
 
 Version = tuple[int, ...]
@@ -81,7 +82,7 @@ def parse_spec(text: str) -> CdiSpec:
             spec = msgspec.json.decode(text, type=CdiSpec)
         else:
             spec = msgspec.convert(_scan_yaml(text), CdiSpec)
-    except (msgspec.MsgspecError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise ValueError(f"not a CDI spec in JSON or block-style YAML ({error})") from error
     if not _parse_version(spec.cdi_version):
         raise ValueError(f"cdiVersion {spec.cdi_version[:20]!r} is not a version such as 0.5.0")

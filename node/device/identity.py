@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import sealing
+from edge import decoding, sealing
 from edge.documents import DeviceKeys
 from edge.errors import Damaged, StoreError
 from edge.names import DeviceId
@@ -62,7 +62,7 @@ def load(path: Path) -> Identity | None:
         if content is None:
             return None
         return _identity(msgspec.json.decode(content, type=_Seeds))
-    except (StoreError, msgspec.MsgspecError, ValueError) as error:
+    except (StoreError, ValueError, *decoding.DECODE_ERRORS) as error:
         if isinstance(error.__cause__, OSError):
             raise
         problem = f"cannot use the device's keys in {path}: the file is damaged"

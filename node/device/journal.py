@@ -14,7 +14,7 @@ from typing import Unpack
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails, rate_limit_group
 from edge.units import MIB
@@ -154,8 +154,8 @@ def parse_events(lines: list[bytes]) -> deque[Event]:
     """Return the newest events in the lines of an event log."""
     events = deque[Event](maxlen=MAX_EVENTS)
     for line in lines:
-        with suppress(msgspec.MsgspecError):
-            events.append(msgspec.json.decode(line, type=Event))
+        if event := decoding.try_decode(line, Event):
+            events.append(event)
     return events
 
 

@@ -28,7 +28,7 @@ from typing import Any
 
 import msgspec
 
-from edge import documents, envelope, files, model
+from edge import decoding, documents, envelope, files, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
@@ -177,7 +177,7 @@ class StateStore:
         try:
             content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b"[]"
             return msgspec.json.decode(content, type=tuple[model.ReplicaPlace, ...])
-        except (StoreError, msgspec.MsgspecError):
+        except (StoreError, *decoding.DECODE_ERRORS):
             self._set_aside(path)
             return ()
 
@@ -383,7 +383,7 @@ class StateStore:
             if content is None:
                 return
             state = msgspec.json.decode(content, type=_Heads)
-        except (StoreError, msgspec.MsgspecError):
+        except (StoreError, *decoding.DECODE_ERRORS):
             self._set_aside(path)
             return
         ledger.floor = max(ledger.floor, state.floor)

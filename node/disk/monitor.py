@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import StoreError
 from edge.text_utils import join_truncated
 from edge.units import MIB
@@ -243,7 +244,7 @@ async def _kill_replicas(slots: Collection[str]) -> None:
 
 
 def _load(path: Path) -> _SavedState:
-    with suppress(StoreError, msgspec.MsgspecError):
+    with suppress(StoreError, *decoding.DECODE_ERRORS):
         if content := checksum.read_and_verify(path, at_most=MIB):
             return msgspec.json.decode(content, type=_SavedState)
     return _SavedState()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from node.containers import container_spec, log_config
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import PodmanVolume, VolumeListing
@@ -93,7 +94,7 @@ def _volumes(store: Path, writers: dict[str, set[str]]) -> Iterator[Location]:
 def _layers(store: Path, slots: Iterable[str]) -> Iterator[Location]:
     stored: list[_StoredContainer] = []
     for index in store.glob("*-containers/*containers.json"):
-        with suppress(OSError, msgspec.MsgspecError):
+        with suppress(OSError, *decoding.DECODE_ERRORS):
             stored += msgspec.json.decode(index.read_bytes(), type=list[_StoredContainer])
     layers = {name: each.layer for each in stored for name in each.names}
     for slot in slots:

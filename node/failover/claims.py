@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.names import SLOT, Counter, Slot
 from netmesh.view import MeshView
 
@@ -72,9 +73,8 @@ def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
     """Decode a peer's claim to run a replica; return None if withdrawn or malformed."""
     if not body or len(body) > MAX_OWNERSHIP_CLAIM_BYTES or SLOT.fullmatch(slot) is None:
         return None
-    try:
-        fields = msgspec.msgpack.decode(body, type=_Body)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    fields = decoding.try_decode(body, _Body, codec=decoding.MSGPACK)
+    if fields is None:
         return None
     return OwnershipClaim(
         slot=Slot(slot),

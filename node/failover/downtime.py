@@ -8,13 +8,13 @@ announce at once, at least one sees the other's notice before its own is acknowl
 before 0.3 ignore the entry. The daemon loads this module only once there is a downtime.
 """
 
-from contextlib import suppress
 from typing import Annotated, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.units import HOUR
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.failover import handover
@@ -67,17 +67,13 @@ class DowntimeTimers(Struct, frozen=True):
 
 def decode_state(content: bytes, shape: type[StateT]) -> StateT:
     """Decode a state file; a missing or damaged one gives the empty state."""
-    with suppress(msgspec.MsgspecError, UnicodeError):
-        return msgspec.json.decode(content, type=shape)
-    return shape()
+    return decoding.try_decode(content, shape) or shape()
 
 
 def read_gossip(view: MeshView, device: str) -> GossipBody:
     """Return a neighbour's gossip entry; an empty one if it is missing or malformed."""
     body = view.gossip.get(device, {}).get(DOWNTIME_GOSSIP_KEY, b"")
-    with suppress(msgspec.MsgspecError, UnicodeError):
-        return msgspec.msgpack.decode(body, type=GossipBody)
-    return GossipBody()
+    return decoding.try_decode(body, GossipBody, codec=decoding.MSGPACK) or GossipBody()
 
 
 class DowntimeTracker(Struct, kw_only=True):

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.names import Counter, Slot
 from node.desired.observed import ObservedState
 from node.failover import claims
@@ -128,7 +129,7 @@ def _is_missing(inputs: FailoverInput, device: str) -> bool:
 
 def _read_gossip(inputs: FailoverInput, device: str, slot: Slot) -> ReplicaHistory:
     if body := inputs.view.gossip.get(device, {}).get(_gossip_key(slot)):
-        with suppress(msgspec.MsgspecError, UnicodeError):
+        with suppress(*decoding.DECODE_ERRORS):
             return msgspec.msgpack.decode(body, type=ReplicaHistory)
     return NO_HISTORY
 

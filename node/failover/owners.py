@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
 from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Slot, SlotName, Text
 from edge.trust.versions import VERSION_JUMP_MAX
@@ -55,10 +56,7 @@ def decode(content: bytes) -> SavedFailoverState:
     """Decode the stored failover state; raise `WireError` if it is damaged."""
     if len(content) > MAX_STATE_BYTES:
         raise WireError(f"cannot read the failover state: larger than {MAX_STATE_BYTES} bytes")
-    try:
-        return msgspec.json.decode(content, type=SavedFailoverState)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the failover state: {error}") from error
+    return decoding.decode(content, SavedFailoverState, "cannot read the failover state")
 
 
 class OwnershipTable(Struct):

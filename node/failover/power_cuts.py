@@ -5,6 +5,7 @@ from contextlib import suppress
 import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import StoreError
 from edge.names import Slot
 from edge.rate_limit import RateLimit, TokenBucket
@@ -45,7 +46,7 @@ class PowerCutGuard:
         try:
             content = store.read_run_file(BOOT_RECORD_FILE, at_most=MIB)
             self._boot = msgspec.json.decode(content, type=BootRecord)
-        except (StoreError, msgspec.MsgspecError, UnicodeError):
+        except (StoreError, *decoding.DECODE_ERRORS):
             self._set_boot_record(BootRecord(failover.started_at))
 
     @property
@@ -89,7 +90,7 @@ class PowerCutGuard:
         try:
             content = self._store.read_state_file(HISTORY_FILE, at_most=MIB) or b"{}"
             return msgspec.json.decode(content, type=dict[Slot, ReplicaHistory])
-        except (StoreError, msgspec.MsgspecError, UnicodeError) as error:
+        except (StoreError, *decoding.DECODE_ERRORS) as error:
             self._agent.emit_event("damaged", HISTORY_FILE, str(error))
             with suppress(StoreError):
                 self._store.write_state_file(HISTORY_FILE, b"")

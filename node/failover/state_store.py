@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from edge.units import MIB
 from node.device import checksum
@@ -57,7 +57,7 @@ class FailoverStore:
         try:
             content = (self._run / LEASE_VOTES_FILE).read_bytes()[:LEASE_VOTES_MAX_BYTES]
             entries = msgspec.json.decode(content, type=dict[str, tuple[str, int, float, int]])
-        except (OSError, msgspec.MsgspecError):
+        except (OSError, *decoding.DECODE_ERRORS):
             return None
         return {
             slot: LeaseVote(device=device, term=term, until=until, round=number)

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import podman_store
 
 TAR_SPLIT_FILE_TYPE = 1  # in tar-split
@@ -66,7 +67,7 @@ def _corrupt_files(store: Path, layer: str) -> Iterator[str]:
             for entry in _files(metadata):
                 if entry.size and not _is_intact(folder, entry):
                     yield entry.name
-        except (OSError, EOFError, zlib.error, msgspec.MsgspecError):
+        except (OSError, EOFError, zlib.error, *decoding.DECODE_ERRORS):
             yield f"the metadata of layer {layer[:12]}"
 
 

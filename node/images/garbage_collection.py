@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import StoreError
 from edge.names import Digest, Short
 from edge.units import MIB
@@ -50,10 +51,12 @@ class PulledImages:
         If the file is damaged, the list stays empty and `StoreError` is raised.
         """
         content = checksum.read_and_verify(self._path, at_most=MAX_PULLED_IMAGES_FILE_BYTES)
-        try:
-            stored = msgspec.json.decode(content or b"{}", type=dict[Digest, ImageNames])
-        except (msgspec.MsgspecError, UnicodeError) as error:
-            raise StoreError(f"cannot use {self._path}: {error}") from error
+        stored = decoding.decode(
+            content or b"{}",
+            dict[Digest, ImageNames],
+            f"cannot use {self._path}",
+            raises=StoreError,
+        )
         self._images = dict(stored)
 
     @property

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers import written_files
@@ -131,7 +132,7 @@ class ImageRepairer(Struct, kw_only=True):
         try:
             content = checksum.read_and_verify(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
             known = msgspec.json.decode(content, type=dict[str, float])
-        except (StoreError, msgspec.MsgspecError):
+        except (StoreError, *decoding.DECODE_ERRORS):
             known = {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from node.containers.runtime import PROXY_HOST
 from node.images import pull_route
 
@@ -55,6 +56,6 @@ def load_signature_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePoli
             return msgspec.json.decode(file.read_bytes(), type=SignaturePolicy)
         except FileNotFoundError:
             continue
-        except (OSError, msgspec.MsgspecError, UnicodeError):
+        except (OSError, *decoding.DECODE_ERRORS):
             break
     return SignaturePolicy()

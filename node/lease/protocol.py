@@ -29,6 +29,7 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.names import Counter, Short, Slot, deployment_of
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5
@@ -137,10 +138,7 @@ def decode(body: bytes) -> LeaseMessage | None:
     """Decode a peer's lease message; return None if it is not one."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
-    try:
-        message: LeaseMessage = msgspec.msgpack.decode(body, type=LeaseMessage)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return None
+    message: LeaseMessage | None = decoding.try_decode(body, LeaseMessage, codec=decoding.MSGPACK)
     return message
 
 

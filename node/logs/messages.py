@@ -9,6 +9,7 @@ import zlib
 
 import msgspec
 
+from edge import decoding
 from edge.errors import WireError
 
 DEVICE_LOG_NAME = "edge-node"
@@ -94,6 +95,6 @@ class LogStreamDecoder:
 def _decode(body: bytes) -> LogMessage:
     try:
         message: LogMessage = _MESSAGES.decode(body)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise WireError(f"cannot read a log: {error}") from error
     return message

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
 from edge import secret_rotation as rules
 from edge.errors import StoreError
 from edge.model import ReplicaStatus
@@ -40,7 +41,7 @@ class SecretRotator(Struct, kw_only=True):
 
     def load(self) -> None:
         """Restore the state from disk."""
-        with suppress(StoreError, msgspec.MsgspecError):
+        with suppress(StoreError, *decoding.DECODE_ERRORS):
             content = checksum.read_and_verify(self._path, at_most=MAX_STATE_FILE_BYTES)
             self._saved = msgspec.json.decode(content or b"{}", type=dict[str, SecretPin])
         self.rotation.pins = dict(self._saved)

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import asdict, replace
 
-from edge import files
+from edge import decoding, files
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import (
     ListedPoint,
@@ -116,7 +116,7 @@ class CopyCommands:
 
     def answer_local_promotion(self, run: Path) -> None:
         """Handle the request that `edge-node promote` has left in the run folder."""
-        with suppress(EdgeError, msgspec.MsgspecError):
+        with suppress(EdgeError, *decoding.DECODE_ERRORS):
             content = files.read(run / PROMOTE_REQUEST_FILE, at_most=4096) or b""
             files.remove(run / PROMOTE_REQUEST_FILE)
             request = msgspec.json.decode(content, type=PromoteVolumeRequest)

@@ -14,7 +14,7 @@ from typing import Annotated, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import sealing
+from edge import decoding, sealing
 from edge.errors import EdgeError, TemporaryError, WireError
 from edge.names import KeyText, Short
 from edge.sealing import PairKey, SecretKey
@@ -131,7 +131,6 @@ class Session:
 
 
 def _decode(content: bytes, shape: type[MessageT]) -> MessageT:
-    try:
-        return msgspec.msgpack.decode(content, type=shape)
-    except (msgspec.MsgspecError, UnicodeError) as error:
-        raise WireError(f"cannot decode the other device's message: {error}") from error
+    return decoding.decode(
+        content, shape, "cannot decode the other device's message", codec=decoding.MSGPACK
+    )

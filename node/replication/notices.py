@@ -7,12 +7,12 @@ the key changes with the manifest.
 
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from typing import Annotated, Literal, TypeVar
 
 import msgspec
 from msgspec import Meta, Struct
 
+from edge import decoding
 from edge.names import Counter
 from node.replication.lineage import Position
 from node.replication.models import Unit
@@ -153,6 +153,4 @@ def _volume_hash(deployment: str, volume: str) -> int:
 
 
 def _decode(body: bytes, shape: type[EntryT]) -> EntryT | None:
-    with suppress(msgspec.MsgspecError, UnicodeError):
-        return msgspec.msgpack.decode(body, type=shape)
-    return None
+    return decoding.try_decode(body, shape, codec=decoding.MSGPACK)

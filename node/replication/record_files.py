@@ -10,6 +10,7 @@ from collections.abc import Collection
 import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import StoreError
 from edge.units import MIB
 from node.failover.state_store import HISTORY_FILE, FailoverStore
@@ -60,5 +61,5 @@ def _encode(records: list[UnitRecord]) -> bytes:
 def _decode(content: bytes) -> list[UnitRecord]:
     try:
         return _DECODER.decode(content or b"[]")
-    except (msgspec.MsgspecError, UnicodeError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise StoreError(str(error)) from error

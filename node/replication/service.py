@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from edge import files
+from edge import decoding, files
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
@@ -334,7 +334,7 @@ class ReplicationService:
         """Return when a stored copy was current, in seconds since boot; None if that is unknown."""
         if snapshot is None or snapshot.is_damaged:
             return None
-        with suppress(EdgeError, msgspec.MsgspecError):
+        with suppress(EdgeError, *decoding.DECODE_ERRORS):
             content = files.read(self._time_file(unit), at_most=1024) or b""
             position, taken_at = msgspec.json.decode(content, type=tuple[Position, float])
             if position == snapshot.position:

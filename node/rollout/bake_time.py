@@ -25,8 +25,8 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.documents import Deployment
-from edge.errors import WireError
 from edge.model import Failure
 from edge.names import Counter, Short, SlotName, deployment_of
 from node.rollout import failures
@@ -344,10 +344,7 @@ def encode(state: BakeState) -> bytes:
 
 def decode_bake_state(content: bytes) -> BakeState:
     """Decode the stored state of rollout health checks; raise `WireError` if it is damaged."""
-    try:
-        return msgspec.json.decode(content, type=BakeState)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the state of the rollout health checks: {error}") from error
+    return decoding.decode(content, BakeState, "cannot read the state of the rollout health checks")
 
 
 def _failure_reason(

@@ -11,6 +11,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
+from edge import decoding
 from edge.names import Counter, Name
 
 GOSSIP_KEY_PREFIX = "switch:"
@@ -73,9 +74,8 @@ def decode_update_intent(body: bytes) -> UpdateIntent | None:
     """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
     if not body or len(body) > MAX_UPDATE_INTENT_BYTES:
         return None
-    try:
-        fields = msgspec.msgpack.decode(body, type=_Body)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    fields = decoding.try_decode(body, _Body, codec=decoding.MSGPACK)
+    if fields is None:
         return None
     return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
 
@@ -88,8 +88,5 @@ def decode_message(body: bytes) -> BudgetMessage | None:
     """Decode a peer's message; return None if it is invalid."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
-    try:
-        message: BudgetMessage = msgspec.msgpack.decode(body, type=BudgetMessage)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return None
+    message: BudgetMessage | None = decoding.try_decode(body, BudgetMessage, codec=decoding.MSGPACK)
     return message

@@ -13,6 +13,7 @@ from contextlib import suppress
 import msgspec
 from msgspec import Struct, field
 
+from edge import decoding
 from edge.documents import Deployment, Report
 from edge.trust import evidence
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
@@ -34,7 +35,7 @@ class PeerHealthReports(Struct):
 
     def restore(self, content: bytes) -> None:
         """Load saved results. Unreadable ones are dropped; the hub sends those still needed."""
-        with suppress(msgspec.MsgspecError):
+        with suppress(*decoding.DECODE_ERRORS):
             rows = msgspec.json.decode(content, type=list[tuple[str, int, list[Seen]]])
             self.results = {(name, n): {e.node: e for e in seen} for name, n, seen in rows}
 

@@ -16,10 +16,10 @@ imports this module.
 
 from collections.abc import Iterable
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
 from node.rollout import limits, revision_rules
@@ -35,10 +35,7 @@ class OfflineState(Struct, frozen=True, kw_only=True):
 
 def decode_state(content: bytes) -> OfflineState:
     """Decode the saved state; an unreadable one is empty."""
-    try:
-        return msgspec.json.decode(content, type=OfflineState)
-    except msgspec.MsgspecError:
-        return OfflineState()
+    return decoding.try_decode(content, OfflineState) or OfflineState()
 
 
 def removed_replicas(

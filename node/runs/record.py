@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from edge.errors import WireError
+from edge import decoding
 from edge.names import Counter, Seconds, Short, Text
 
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
@@ -93,7 +93,4 @@ def encode_job_record(record: JobRecord) -> bytes:
 
 def decode_job_record(content: bytes) -> JobRecord:
     """Decode a job record; raise `WireError` if it is damaged."""
-    try:
-        return msgspec.json.decode(content, type=JobRecord)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the runs of a job: {error}") from error
+    return decoding.decode(content, JobRecord, "cannot read the runs of a job")

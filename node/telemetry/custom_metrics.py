@@ -10,6 +10,7 @@ import re
 import msgspec
 from msgspec import Struct
 
+from edge import decoding
 from edge.telemetry import keys, messages
 
 REQUEST_MAX_BYTES = 8 * 1024
@@ -60,7 +61,7 @@ def parse_metrics(text: bytes) -> dict[str, float] | ErrorResponse:
     """Validate a workload's custom metrics, and return them with ``app_`` before each name."""
     try:
         values = msgspec.json.decode(text, type=dict[str, float])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         return ErrorResponse(
             f'expected a JSON object of numbers, such as {{"water_c": 21.5}}: {error}'
         )

@@ -8,7 +8,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from edge.units import MIB
 from node.device import journal
@@ -91,6 +91,6 @@ class Exchange(Struct, frozen=True):
 
 
 def _read(path: Path, shape: type[MessageT]) -> MessageT | None:
-    with suppress(StoreError, msgspec.MsgspecError):
+    with suppress(StoreError, *decoding.DECODE_ERRORS):
         return msgspec.json.decode(files.read(path, at_most=MIB) or b"", type=shape)
     return None

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.blobs.stored_layers import StoredFile
 from edge.documents.upgrades import Release, Upgrade
 from edge.upgrades import releases
@@ -55,7 +56,7 @@ def remove_all_except(exchange: Exchange, kept: Iterable[Release | None]) -> Non
 def _slot_blobs(release: Release, partitions: Path) -> Iterator[tuple[str, StoredFile]]:
     """Yield the blobs in a slot that holds the release. Boot files are recognised by their size."""
     for slot in "ab" if release.system != releases.PACKAGE_SYSTEM else "":
-        with suppress(OSError, msgspec.MsgspecError, UnicodeError):
+        with suppress(OSError, *decoding.DECODE_ERRORS):
             folder = BOOT_FOLDER / slot
             if msgspec.json.decode((folder / "release.json").read_bytes(), type=Release) != release:
                 continue

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 from edge.documents.upgrades import Release
 from edge.errors import ConfigError, StoreError
 from edge.install import depends, system, unpack
@@ -142,7 +142,7 @@ def _read_blob(release: Release, blobs: Mapping[str, Path]) -> bytes:
 
 
 def _read_release(venv: Path | None) -> Release | None:
-    with suppress(StoreError, msgspec.MsgspecError):
+    with suppress(StoreError, *decoding.DECODE_ERRORS):
         content = files.read(venv / RELEASE_FILE, at_most=MIB) if venv else None
         return msgspec.json.decode(content or b"", type=Release)
     return None

@@ -14,7 +14,7 @@ from typing import BinaryIO
 
 import msgspec
 
-from edge import files
+from edge import decoding, files
 from edge.documents.upgrades import Release, ReleaseBlob
 from edge.errors import ConfigError, Damaged
 from edge.install import system
@@ -160,10 +160,8 @@ class SlotInstaller:
         return self._esp / slot / "release.json"
 
     def _release(self, slot: str) -> Release | None:
-        with suppress(msgspec.MsgspecError):
-            content = files.read(self._release_file(slot), at_most=MIB)
-            return msgspec.json.decode(content or b"", type=Release)
-        return None
+        content = files.read(self._release_file(slot), at_most=MIB)
+        return decoding.try_decode(content or b"", Release)
 
 
 def _slot_cmdline(slot: str, cmdline: str) -> str:

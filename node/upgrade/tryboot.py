@@ -8,9 +8,9 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
 
+from edge import decoding
 from edge.documents.upgrades import Release
 from edge.errors import Damaged
 from edge.install import system
@@ -63,10 +63,7 @@ class Tryboot(Struct, frozen=True):
 
     def _blob_size(self, slot: str) -> int:
         path = self.root / "efi" / slot / "release.json"
-        try:
-            release = msgspec.json.decode(path.read_bytes(), type=Release)
-        except msgspec.MsgspecError as error:
-            raise Damaged(f"cannot read {path}: {error}") from error
+        release = decoding.decode(path.read_bytes(), Release, f"cannot read {path}", raises=Damaged)
         if blob := releases.find_blob(release, releases.BOOT_BLOB):
             return blob.size
         raise Damaged(f"cannot use {path}: it has no boot partition")

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import envelope
+from edge import decoding, envelope
 from edge.debug_log import debug
 from edge.errors import RequestError
 from edge.web import addresses, client
@@ -133,10 +133,7 @@ class HubApi:
 
 
 def _decode(body: bytes) -> _Response:
-    try:
-        return msgspec.json.decode(body, type=_Response)
-    except (msgspec.MsgspecError, RecursionError):
-        return _Response()
+    return decoding.try_decode(body, _Response) or _Response()
 
 
 def _request_error(status: int, body: bytes, summary: str) -> RequestError:

@@ -6,9 +6,7 @@ selects documents that any hub of the fleet may read, and they go only to the hu
 
 from collections.abc import Callable, Container, Iterable, Iterator
 
-import msgspec
-
-from edge import envelope
+from edge import decoding, envelope
 from edge.mqtt.messages import Question
 from edge.trust.versions import VERSION_JUMP_MAX
 
@@ -40,10 +38,7 @@ def request_has_schema_version(payload: bytes) -> bool:
 
 
 def _read(payload: bytes) -> Question:
-    try:
-        return msgspec.json.decode(payload, type=Question)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return Question(streams=())
+    return decoding.try_decode(payload, Question) or Question(streams=())
 
 
 def pack_document_batches(

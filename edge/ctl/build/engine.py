@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import stored_layers
 from edge.ctl.build import (
     base_registries,
@@ -302,7 +303,7 @@ def _probe_engine(name: str, search_path: str | None) -> Engine | str:
 
 
 def _storage_folder(info: bytes) -> Path | None:
-    with suppress(msgspec.MsgspecError, LookupError, TypeError):
+    with suppress(LookupError, TypeError, *decoding.DECODE_ERRORS):
         store = msgspec.json.decode(info)["store"]
         return Path(store["graphRoot" if "graphRoot" in store else "GraphRoot"])
     return None

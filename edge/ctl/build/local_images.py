@@ -15,6 +15,7 @@ from typing import IO, BinaryIO, cast
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import deltas, image_index, stored_layers
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import ReadRange, zstd  # type: ignore[attr-defined]
@@ -121,7 +122,7 @@ def from_archive(archive: ScratchFile) -> list[LocalImage]:
     try:
         with tarfile.open(fileobj=archive.file, mode="r:") as tar:
             return [_archived_image(archive, tar, entry) for entry in _list_images(tar)]
-    except (tarfile.TarError, LookupError, RecursionError, msgspec.MsgspecError) as error:
+    except (tarfile.TarError, LookupError, *decoding.DECODE_ERRORS) as error:
         raise ImageError(f"cannot read the archive of the image: {error}") from error
 
 

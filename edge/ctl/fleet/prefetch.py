@@ -8,10 +8,9 @@ meanwhile. The responses are used only if the opened fleet has the same hub and 
 import time
 from functools import cache
 
-import msgspec
 from msgspec import Struct
 
-from edge import tls
+from edge import decoding, tls
 from edge.ctl.home import contexts, credentials
 from edge.ctl.hub import http_client, paths, session
 from edge.ctl.hub.http_client import PrefetchThread
@@ -60,11 +59,8 @@ class _Page(Struct, frozen=True):
 
 
 def _next_page(reply: http_client.HttpReply) -> str:
-    try:
-        name = msgspec.json.decode(reply.body, type=_Page).next
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return ""  # the reader of the response reports the error
-    return paths.next_nodes_page_path(name) if name else ""
+    page = decoding.try_decode(reply.body, _Page)  # the reader of the response reports an error
+    return paths.next_nodes_page_path(page.next) if page and page.next else ""
 
 
 def _connection(context: str | None) -> tuple[CachedSession, http_client.HubConnection] | None:

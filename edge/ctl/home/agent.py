@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files, sealing
+from edge import decoding, files, sealing
 from edge.ctl.home import contexts, keyring, system
 from edge.ctl.home.keyring import AgentResponse, UnlockedKeyInfo
 from edge.ctl.home.keys import OperatorKey
@@ -139,7 +139,7 @@ def _request(address: Path, request: keyring.AnyAgentRequest) -> AgentResponse |
             return None  # the agent has just exited
     try:
         return msgspec.json.decode(line, type=AgentResponse) if line else None
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         problem = f"cannot parse the response of the key agent at {address}: {error}"
         raise ConfigError(f"{problem}; run `edgectl key lock`") from error
 

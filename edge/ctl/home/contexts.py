@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files, names, text_utils
+from edge import decoding, files, names, text_utils
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Value
@@ -75,7 +75,7 @@ def load(home: Path | None = None) -> Contexts:
         return Contexts()
     try:
         return msgspec.json.decode(content, type=Contexts)
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         raise StoreError(f"cannot read {path}: {error}; fix it, or restore a backup") from error
 
 

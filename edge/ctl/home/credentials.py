@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import sealing
+from edge import decoding, sealing
 from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
 from edge.errors import ConfigError
@@ -74,7 +74,7 @@ def _decode(variable: str, text: str) -> Credential:
         data = sealing.from_text(text.removeprefix(PREFIXES[variable]))
         if data[:CHECKSUM_BYTES] == _checksum(body := data[CHECKSUM_BYTES:]):
             return msgspec.json.decode(body, type=Credential)
-    except (ValueError, msgspec.MsgspecError):
+    except (ValueError, *decoding.DECODE_ERRORS):
         pass  # the error could quote the key
     advice = f"set it to the whole line that starts with `{PREFIXES[variable]}`"
     raise ConfigError(f"cannot use {variable}: it is incomplete or damaged; {advice}")

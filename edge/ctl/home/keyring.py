@@ -11,7 +11,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, field
 
-from edge import envelope, sealing
+from edge import decoding, envelope, sealing
 from edge.ctl.home import keys
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import TrustError
@@ -101,7 +101,7 @@ class Keyring(Struct):
         """Answer an encoded request to the key agent; an invalid one gets an error response."""
         try:
             request = msgspec.json.decode(data, type=AnyAgentRequest)
-        except (msgspec.MsgspecError, RecursionError) as error:
+        except decoding.DECODE_ERRORS as error:
             return AgentResponse(problem=f"cannot read the request: {error}")
         self.drop_expired(now)
         try:

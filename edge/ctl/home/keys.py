@@ -23,7 +23,7 @@ import nacl.bindings as sodium
 from msgspec import Meta
 from nacl.exceptions import CryptoError
 
-from edge import files, sealing
+from edge import decoding, files, sealing
 from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
 from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
@@ -114,7 +114,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     _check_private(path)
     try:
         return msgspec.json.decode(content, type=KeyFile)
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         raise StoreError(
             f"cannot read the key {path}: {error}; restore it from a backup"
         ) from error

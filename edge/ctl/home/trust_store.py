@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
-from edge import documents, envelope, files, trust
+from edge import decoding, documents, envelope, files, trust
 from edge.ctl.home import contexts
 from edge.documents import Document, Member, Node
 from edge.errors import StoreError, TrustError, WireError
@@ -177,7 +177,7 @@ def load_completion_names(folder: Path) -> CompletionNames:
     try:
         content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
         return msgspec.json.decode(content or b"{}", type=CompletionNames)
-    except (msgspec.MsgspecError, StoreError):
+    except (StoreError, *decoding.DECODE_ERRORS):
         return CompletionNames()
 
 
@@ -233,7 +233,7 @@ def _read(folder: Path) -> DocumentVersionsFile:
     content = files.read(folder / DOCUMENT_VERSIONS_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
     try:
         return msgspec.json.decode(content or b"{}", type=DocumentVersionsFile)
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         raise _damaged(folder / DOCUMENT_VERSIONS_FILE, str(error)) from error
 
 
@@ -241,7 +241,7 @@ def _read_releases(folder: Path) -> dict[str, ReleaseHead]:
     content = files.read(folder / RELEASES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
     try:
         return msgspec.json.decode(content or b"{}", type=dict[str, ReleaseHead])
-    except msgspec.MsgspecError as error:
+    except decoding.DECODE_ERRORS as error:
         raise _damaged(folder / RELEASES_FILE, str(error)) from error
 
 

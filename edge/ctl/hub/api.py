@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from edge import documents, envelope, files
+from edge import decoding, documents, envelope, files
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
@@ -533,7 +533,7 @@ def _results(reply: HttpReply) -> tuple[Result, ...]:
     """Parse the hub's result for each submitted document; raise if one was rejected."""
     try:
         results = msgspec.json.decode(reply.body, type=Results).results
-    except (msgspec.MsgspecError, RecursionError):
+    except decoding.DECODE_ERRORS:
         results = ()
     last = results[-1] if results else None
     if last is not None and last.result not in SUBMIT_SUCCESS_RESULTS:
@@ -551,7 +551,7 @@ def _require_ok(reply: HttpReply) -> HttpReply:
         failure = msgspec.json.decode(reply.body, type=Error).error
         reason = failure.reason
         problem = failure.problem
-    except (msgspec.MsgspecError, RecursionError):
+    except decoding.DECODE_ERRORS:
         reason = "refused"
         problem = f"HTTP status {reply.status}"
     prefix = "" if problem.startswith("there is no ") else HUB_ERROR_PREFIX
@@ -563,7 +563,4 @@ def _too_old(what: str) -> ConfigError:
 
 
 def _decode(reply: HttpReply, model: type[ResponseT]) -> ResponseT:
-    try:
-        return msgspec.json.decode(_require_ok(reply).body, type=model)
-    except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot read the hub's response: {error}") from error
+    return decoding.decode(_require_ok(reply).body, model, "cannot read the hub's response")

@@ -2,10 +2,9 @@
 
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 
 SESSION_FILE = "session.json"
 MAX_SESSION_FILE_BYTES = 1024 * 1024  # bytes; nearly all of it is the CA certificate
@@ -28,8 +27,5 @@ class CachedSession(Struct, frozen=True, kw_only=True):
 def read(path: Path, now: float) -> CachedSession | None:
     """Return the cached session, or None if there is none or it has expired."""
     content = files.read(path, at_most=MAX_SESSION_FILE_BYTES)
-    try:
-        cached = msgspec.json.decode(content or b"{}", type=CachedSession)
-    except (msgspec.MsgspecError, RecursionError):
-        return None
-    return cached if cached.token and cached.expires_at > now else None
+    cached = decoding.try_decode(content or b"{}", CachedSession)
+    return cached if cached and cached.token and cached.expires_at > now else None

@@ -3,17 +3,16 @@
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import units
+from edge import decoding, units
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.ctl.remote import call_client
-from edge.errors import EdgeError, WireError
+from edge.errors import EdgeError
 from edge.names import replica_of
 from edge.remote.bodies import ConnectionAttempts, PingServiceRequest
 from edge.text_utils import join_truncated
@@ -93,10 +92,7 @@ def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> Connection
     body = PingServiceRequest(slot=row.slot, service=service)
     with call_client.open_call(fleet, row.node, "reach", body) as stream:
         response = stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT)
-    try:
-        return msgspec.json.decode(response, type=ConnectionAttempts)
-    except (msgspec.MsgspecError, RecursionError) as error:
-        raise WireError(f"cannot parse the response: {error}") from error
+    return decoding.decode(response, ConnectionAttempts, "cannot parse the response")
 
 
 def format_results(results: Iterable[PingResult]) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from edge import text_utils
+from edge import decoding, text_utils
 from edge.errors import ConfigError
 from edge.registry import access
 from edge.registry.access import DOCKER_HUB, RegistryAccess
@@ -53,7 +53,7 @@ def parse_auth_file(content: bytes, path: str) -> AuthFile:
     """Parse an auth file; raise a `ConfigError` that names the file."""
     try:
         return msgspec.json.decode(text_utils.decode_text(content) or "{}", type=AuthFile)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except (ValueError, *decoding.DECODE_ERRORS):
         problem = f"cannot read the logins in {path}: not a valid Podman or Docker auth file"
         raise ConfigError(f"{problem}; fix it, or log in again") from None
 
@@ -79,9 +79,8 @@ def find_login(
 
 def parse_helper_output(output: bytes) -> RegistryAccess | None:
     """Return the login that a credential helper printed, None if it is invalid."""
-    try:
-        login = msgspec.json.decode(output, type=_HelperOutput)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    login = decoding.try_decode(output, _HelperOutput)
+    if login is None:
         return None
     if login.username == IDENTITY_TOKEN_USER:
         return RegistryAccess(identity_token=login.secret)

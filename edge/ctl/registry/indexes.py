@@ -12,7 +12,7 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from edge.errors import WireError
+from edge import decoding
 from edge.model import Image, Serve
 from edge.placement import platforms
 
@@ -139,10 +139,7 @@ def declared_volume_paths(body: bytes) -> tuple[str, ...]:
 
 def decode_response(body: bytes, struct_type: type[T]) -> T:
     """Decode a registry response; raise `WireError` if it is invalid."""
-    try:
-        return msgspec.json.decode(body, type=struct_type)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot parse the registry's response: {error}") from error
+    return decoding.decode(body, struct_type, "cannot parse the registry's response")
 
 
 def content_digest(body: bytes) -> str:

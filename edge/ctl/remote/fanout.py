@@ -6,6 +6,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 import msgspec
 from msgspec import Struct
 
+from edge import decoding
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import call_client
@@ -85,5 +86,5 @@ def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
             return msgspec.json.decode(stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT))
     except TimeoutError as error:
         raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error
-    except (msgspec.MsgspecError, RecursionError) as error:
+    except decoding.DECODE_ERRORS as error:
         raise WireError(f"cannot parse the response: {error}") from error

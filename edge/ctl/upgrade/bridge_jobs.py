@@ -12,6 +12,7 @@ from typing import Literal
 import msgspec
 from msgspec import Struct
 
+from edge import decoding
 from edge.errors import WireError
 from edge.manifest.fields import MAX_COLLECTION_ENTRIES
 from edge.upgrades import releases
@@ -135,6 +136,6 @@ def parse_status(output: str) -> DeviceStatus:
         raise WireError(f"the status job failed: {' '.join(output.split())}")
     paths, content, log = output.split(SEPARATOR, 2)
     record = Record()
-    with suppress(msgspec.MsgspecError):
+    with suppress(*decoding.DECODE_ERRORS):
         record = msgspec.json.decode(content, type=Record)
     return DeviceStatus(frozenset(paths.splitlines()), record, tuple(log.splitlines()))

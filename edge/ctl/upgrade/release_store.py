@@ -8,6 +8,7 @@ from typing import BinaryIO, NamedTuple
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import deltas, image_index, packs
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache
@@ -52,7 +53,7 @@ def find_in_cache(release_id: str) -> LocalRelease | None:
     if built := find_cached_release(release_id):
         return LocalRelease(built.release, built.files)
     cache = contexts.home_folder() / CACHE_FOLDER
-    with suppress(OSError, msgspec.MsgspecError):
+    with suppress(OSError, *decoding.DECODE_ERRORS):
         if image_index.is_digest(release_id):  # it may come from the hub
             config = (cache / release_id.removeprefix("sha256:")).read_bytes()
             release = msgspec.json.decode(config, type=_Config).release

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field, structs
 
-from edge import files
+from edge import decoding, files
 from edge.api.alerts import AlertRow
 from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
 from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
@@ -70,7 +70,7 @@ class AlertNotifier(Struct, kw_only=True):
         encoded = self.writer.get_db_metadata(OUTBOX_DB_KEY) or "{}"
         try:
             self.queue = msgspec.json.decode(encoded, type=Outbox)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        except decoding.DECODE_ERRORS:
             self.writer.emit_event("damaged", OUTBOX_DB_KEY, "cannot read pending notifications")
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:

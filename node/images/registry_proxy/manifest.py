@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import image_index
 from edge.blobs.image_index import TAR_MEDIA_TYPE, ImageIndex, Layer
 from edge.errors import WireError
@@ -52,10 +53,7 @@ def parse_manifest(body: bytes, digest: str) -> ImageManifest:
     actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
     if actual != digest:
         raise WireError(f"cannot use the image manifest: got digest {actual} instead of {digest}")
-    try:
-        return msgspec.json.decode(body, type=ImageManifest)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the manifest {digest}: {error}") from error
+    return decoding.decode(body, ImageManifest, f"cannot read the manifest {digest}")
 
 
 def check_plain_manifest(index: ImageIndex, signed_digest: str) -> None:

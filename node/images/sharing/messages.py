@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+from edge import decoding
 from edge.names import Counter, Digest, Short
 from node.images.source_config import SHARING_PREFIX
 
@@ -56,8 +57,7 @@ def encode(message: Question | Answer) -> bytes:
 
 def decode(body: bytes) -> Question | Answer | None:
     """Decode a message that begins with `SHARING_PREFIX`; return None if it is malformed."""
-    try:
-        message: Question | Answer = msgspec.msgpack.decode(body[1:], type=Question | Answer)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return None
+    message: Question | Answer | None = decoding.try_decode(
+        body[1:], Question | Answer, codec=decoding.MSGPACK
+    )
     return message

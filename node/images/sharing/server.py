@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import decoding
 from edge.blobs import image_index, packs, stored_layers
 from edge.blobs.image_index import ImageIndex
 from edge.bundles.source import BundleSource
@@ -34,7 +35,7 @@ MESSAGE_MAX_BYTES = 8192
 
 def serve_connection(connection: socket.socket, grant: Grant, turn: threading.Lock) -> None:
     """Answer one request. ``turn`` lets only one pack be built at a time, to bound memory."""
-    with connection, suppress(OSError, EdgeError, msgspec.MsgspecError, UnicodeError):
+    with connection, suppress(OSError, EdgeError, *decoding.DECODE_ERRORS):
         sealed = SealedChannel(connection, grant.key, REQUEST_TIMEOUT, is_server=True)
         _, body = sealed.receive(REQUEST_TIMEOUT, MESSAGE_MAX_BYTES)
         request = msgspec.msgpack.decode(body, type=CopyRequest)

@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 
 import msgspec
 
+from edge import decoding
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyDestinationInfo
 from node.containers import podman_api
@@ -103,7 +104,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
         try:
             stat = base64.urlsafe_b64decode(response.headers.get(PATH_STAT_HTTP_HEADER, ""))
             return bool(msgspec.json.decode(stat, type=_Stat).mode & GO_DIRECTORY_MODE_BIT)
-        except (binascii.Error, msgspec.MsgspecError) as error:
+        except (binascii.Error, *decoding.DECODE_ERRORS) as error:
             raise WireError(f"cannot determine the file type of {path}") from error
 
     async def _request(self, verb: str, path: str) -> PodmanStream:

@@ -18,7 +18,7 @@ from typing import BinaryIO, NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError, WireError
 from edge.units import MIB
 from node.device import checksum
@@ -257,7 +257,7 @@ class CopyStore:
             os.close(descriptor)
 
     def _read_snapshot_file(self) -> tuple[Snapshot, int | None] | None:
-        with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
+        with suppress(StoreError, *decoding.DECODE_ERRORS):  # the copy then counts as incomplete
             content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
             if content and self.data.is_dir():
                 snapshot = msgspec.json.decode(content, type=Snapshot)
@@ -283,7 +283,7 @@ class CopyStore:
                 if is_out_of_space(error):
                     raise  # it is applied when there is space again
                 problem = error.strerror or str(error)
-            except (WireError, msgspec.MsgspecError):
+            except (WireError, *decoding.DECODE_ERRORS):
                 problem = "it is damaged"
         if snapshot is not None and (self.folder / SNAPSHOT_FILE).exists():
             self._overwrite_snapshot(snapshot)

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import files
+from edge import decoding, files
 from node.replication.engine import reading
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, JobResult, SendJob
@@ -92,7 +92,7 @@ def _read_marker(store: Path, name: str) -> Marker | None:
     try:
         content = _marker_file(store, name).read() if name else None
         return msgspec.msgpack.decode(content, type=Marker) if content else None
-    except (OSError, msgspec.MsgspecError):
+    except (OSError, *decoding.DECODE_ERRORS):
         return None
 
 

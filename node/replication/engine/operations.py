@@ -12,6 +12,7 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from edge import decoding
 from edge.errors import WireError
 from edge.units import MIB
 
@@ -133,7 +134,7 @@ def decode_batch(data: bytes, decoder: msgspec.msgpack.Decoder[list[ItemT]]) -> 
     """Decode a batch; raise `WireError` if it is malformed or too large."""
     try:
         return decoder.decode(zlib.decompressobj().decompress(data, BATCH_MAX_BYTES))
-    except (zlib.error, msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+    except (zlib.error, *decoding.DECODE_ERRORS) as error:
         raise WireError(f"cannot decode the changes: {error}") from error
 
 

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files
+from edge import decoding, files
 from edge.errors import StoreError
 from edge.units import MIB
 from node.device import checksum
@@ -112,7 +112,7 @@ def _plan_copy(source: CopyStore, unit: Unit, volumes: tuple[VolumeSpec, ...]) -
 
 
 def _read_plan(path: Path) -> RegroupPlan | None:
-    with suppress(StoreError, msgspec.MsgspecError):  # without it, both copies are incomplete
+    with suppress(StoreError, *decoding.DECODE_ERRORS):  # without it, both copies are incomplete
         if content := checksum.read_and_verify(path, at_most=MIB):
             return msgspec.json.decode(content, type=RegroupPlan)
     return None

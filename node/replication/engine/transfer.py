@@ -18,6 +18,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
 from node.replication.engine import freezer, markers, operations, snapshots
@@ -197,10 +198,9 @@ def _receive(
         for operation in batch:
             operations.check_operation(operation, volumes)
         taker.receive(frame[1], batch)
-    try:
-        end = msgspec.msgpack.decode(frame[1], type=End)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot decode the end of the sync: {error}") from error
+    end = decoding.decode(
+        frame[1], End, "cannot decode the end of the sync", codec=decoding.MSGPACK
+    )
     wall = time.time()
     now = seconds_since_boot()
     taken_at = None

@@ -10,7 +10,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import envelope
+from edge import decoding, envelope
 from edge.names import Counter
 
 MAX_MESSAGE_BYTES = 600  # bytes of one message (`netmesh.wire`)
@@ -67,10 +67,7 @@ def decode(body: bytes) -> SyncMessage | None:
     """Decode a neighbour's message; return None if it is not a sync message."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
-    try:
-        message: SyncMessage = msgspec.msgpack.decode(body, type=SyncMessage)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return None
+    message: SyncMessage | None = decoding.try_decode(body, SyncMessage, codec=decoding.MSGPACK)
     return message
 
 

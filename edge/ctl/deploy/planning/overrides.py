@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.documents import Deployment
 from edge.model import Scale, Workload
 from edge.placement import slot_kinds
@@ -159,7 +160,7 @@ def unmet_dependencies(workloads: Sequence[Workload]) -> set[tuple[str, str]]:
 def _read_settings(workload: Workload, label: str) -> ReplicaSettings | None:
     try:
         return msgspec.json.decode(workload.prefer.get(label, ""), type=ReplicaSettings)
-    except msgspec.DecodeError:  # no such label, or one that a manifest set
+    except decoding.DECODE_ERRORS:  # no such label, or one that a manifest set
         return None
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from edge import files
+from edge import decoding, files
 from edge.errors import EdgeError
 from edge.units import MIB
 from node.replication import restore_points
@@ -144,7 +144,7 @@ class PointFolder:
         try:
             content = zlib.decompress(self._file.read() or b"")
             return self._finish_renames(msgspec.msgpack.decode(content, type=Catalogue))
-        except (zlib.error, msgspec.MsgspecError):
+        except (zlib.error, *decoding.DECODE_ERRORS):
             return Catalogue()
         except OSError as error:
             if error.errno != errno.EIO:  # a bad sector must not stop the syncs
