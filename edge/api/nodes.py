@@ -9,6 +9,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from edge.api import doc
+from edge.api.conditions import ConditionRow
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import DeviceProblem, Facts, Port, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus
@@ -204,6 +205,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     ended: Annotated[
         Counter, doc("a job's last successful run on any device: its scheduled time or revision")
     ] = 0
+    conditions: Annotated[tuple[ConditionRow, ...], doc("the facts in `reason`, for programs")] = ()
 
     @property
     def is_marked_unhealthy(self) -> bool:

@@ -5,6 +5,8 @@ of an old field, or a longer list. A document that uses it is signed as
 ``…deployment.v2+json``; all others stay readable by every release. A device reports the
 version it supports and is sent nothing newer. A hub publishes the version it supports,
 and devices omit anything newer from their reports.
+
+A report field that is marked `INFORMATIONAL` raises no version, and is omitted only at version 1.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,12 +16,13 @@ from typing import TypeVar, cast, get_args
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
-from edge import decoding
+from edge import conditions, decoding
 from edge.documents import kinds, voices
 from edge.documents.base import struct_fields
 from edge.documents.upgrades import UpgradeStatus
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX, FAILOVER_PLAN_DEVICES_MAX_V1, Report
 from edge.model import Since
+from edge.model.value import INFORMATIONAL
 
 DocumentPartT = TypeVar("DocumentPartT", bound=msgspec.Struct)
 
@@ -78,21 +81,26 @@ def _structs_in(kind: object) -> Iterator[type[msgspec.Struct]]:
         yield from _structs_in(argument)
 
 
-def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature, int]:
-    """Find the `Since` markers in these types and the types nested in them.
+def _field_markers(shapes: Iterable[type[Struct]]) -> Iterator[tuple[type[Struct], str, object]]:
+    """Yield (type, field name, marker) for these types and the types nested in them.
 
     Annotations are read directly, because having msgspec resolve them for every type
     would slow down each start.
     """
-    features = {}
     known = list(shapes)
     for shape in known:  # grows during the loop
         for name, kind in shape.__annotations__.items():
             known += [each for each in _structs_in(kind) if each not in known]
-            for mark in getattr(kind, "__metadata__", ()):
-                if isinstance(mark, Since):
-                    number, *rest = structs.astuple(mark)
-                    features[SchemaFeature(shape, name, *rest)] = number
+            for marker in getattr(kind, "__metadata__", ()):
+                yield shape, name, marker
+
+
+def _find_features(shapes: Iterable[type[Struct]]) -> dict[SchemaFeature, int]:
+    features = {}
+    for shape, name, marker in _field_markers(shapes):
+        if isinstance(marker, Since):
+            number, *rest = structs.astuple(marker)
+            features[SchemaFeature(shape, name, *rest)] = number
     return features
 
 
@@ -101,6 +109,12 @@ DEVICE_NUMBER_FEATURE = SchemaFeature(voices.SiteMember, "number")
 PER_SITE_REPLICA_FEATURE = SchemaFeature(voices.PlanSlot, "slot", text="~")
 SCHEMA_VERSION_BY_FEATURE = _find_features(kinds.SIGNED_TYPES)
 """Feature → the schema version that introduced it."""
+INFORMATIONAL_FIELDS = tuple(
+    SchemaFeature(shape, name)
+    for shape, name, marker in _field_markers([Report])
+    if marker is INFORMATIONAL
+)
+CONDITIONS_CAPABILITY = FEATURE_PREFIX + conditions.FEATURE
 
 
 def newest_schema() -> int:
@@ -227,7 +241,17 @@ def downgrade_to_schema(document: DocumentPartT, number: int) -> DocumentPartT:
     meaning.
     """
     newer = [feature for feature, since in SCHEMA_VERSION_BY_FEATURE.items() if since > number]
-    return cast("DocumentPartT", _without_features(document, newer)) if newer else document
+    downgraded = _without_features(document, newer) if newer else document
+    if number == FIRST_SCHEMA and isinstance(downgraded, Report):
+        downgraded = without_informational_fields(downgraded)
+    return cast("DocumentPartT", downgraded)
+
+
+def without_informational_fields(report: Report) -> Report:
+    """Return a report from whose texts the hub has to derive the conditions."""
+    entries = tuple(each for each in report.schemas if each != CONDITIONS_CAPABILITY)
+    report = structs.replace(report, schemas=entries)
+    return cast("Report", _without_features(report, INFORMATIONAL_FIELDS))
 
 
 def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:

@@ -17,6 +17,7 @@ from msgspec import Meta
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
 from edge.model.replication import Replicate
+from edge.model.value import INFORMATIONAL
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
 from edge.names import (
@@ -535,6 +536,22 @@ WELL = frozenset({"running", "ready", "done"})
 """The replica states that count as available, provided that health checks pass."""
 
 
+CONDITIONS_MAX = 16
+CONDITION_VALUE_MAX = 4096  # the limit of `Text`
+
+
+class Condition(Value, frozen=True):
+    """A fact about a replica that programs act on; `edge.conditions` lists the kinds."""
+
+    kind: Short
+    code: Short
+    values: Annotated[dict[Short, Text], Meta(max_length=16)] = {}
+
+    def __hash__(self) -> int:
+        """Leave out ``values``, so that a status with conditions stays hashable."""
+        return hash((self.kind, self.code))
+
+
 class ReplicaStatus(Value, frozen=True):
     """The status of one replica, as reported by its device."""
 
@@ -551,7 +568,7 @@ class ReplicaStatus(Value, frozen=True):
     proved: bool = False
     """Whether this revision has stayed healthy on the device for the rollout's ``healthy_for``."""
     reason: Text = ""
-    """Why the replica is not running or not healthy."""
+    """Why the replica is not running or not healthy, for people; programs use ``conditions``."""
     ended: Annotated[Counter, Since(8)] = 0
     """Identifies a job's last finished run; 0 for none.
 
@@ -561,6 +578,9 @@ class ReplicaStatus(Value, frozen=True):
     job: Annotated[JobStatus | None, Since(9)] = None
     old_running: Annotated[bool, Since(11)] = False
     """Whether the previous container still runs while this revision is not healthy yet."""
+    conditions: Annotated[
+        tuple[Condition, ...], Meta(max_length=CONDITIONS_MAX), INFORMATIONAL
+    ] = ()
 
 
 class VolumeStatus(Value, frozen=True):
@@ -676,3 +696,5 @@ class Neighbour(Value, frozen=True):
     """The neighbour's newest signed heartbeat (base64url), if it has no hub connection."""
     path: Annotated[Detour, Since(5)] = ""
     """How traffic to the neighbour is relayed; "" if it is reached directly."""
+    is_awaited: Annotated[bool, INFORMATIONAL] = False
+    """Whether it may still be booting, so that its data and run-once jobs are not taken over."""

@@ -33,3 +33,10 @@ class Since(msgspec.Struct, frozen=True, gc=False):
     """The name to show in messages, if it differs from the field name."""
     old_prefix: str = ""
     """The prefix of all older items of a list; an item without it is new."""
+
+
+INFORMATIONAL = "informational"
+"""Marks a field of a status report that needs no schema version: ``Annotated[X, INFORMATIONAL]``.
+
+Releases from 0.2.0 on skip unknown fields in a report, so it is omitted only for 0.1.0.
+"""

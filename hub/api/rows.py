@@ -16,6 +16,7 @@ from msgspec import convert, structs, to_builtins
 
 from edge import placement, secret_rotation
 from edge.api import deployments
+from edge.api.conditions import condition_rows
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import (
     DataStatusRow,
@@ -319,6 +320,7 @@ def _replicas_on(
             data_note="" if is_unreachable else data_notes.get(slot, ""),
             ended=status.ended,
             old_running=status.old_running and not is_unreachable,
+            conditions=condition_rows(status.conditions),
         )
         row = _with_rotation_state(view, row) if slot in wanted else row
         if slot in reported and _runs_compatible_copy(view, device, status):

@@ -83,6 +83,7 @@ DEPLOYMENT_FIELDS = _fields(
     ),
 )
 PROBLEM_FIELDS = _fields("kind is_limitation", summary=FREE_TEXT, advice=FREE_TEXT)
+CONDITION_FIELDS = _fields("kind code", values=MappingRedactionRule(FREE_TEXT))
 NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version approved_scopes joined_at schema version device_marks unlimited firewall
@@ -115,6 +116,7 @@ REPLICA_FIELDS = _fields(
     term restarts device wanted scale data_left_on rotation old_running ended""",
     reason=FREE_TEXT,
     data_note=FREE_TEXT,
+    conditions=CONDITION_FIELDS,
     job=JOB_FIELDS,
 )
 ROLLOUT_FIELDS = _fields(
@@ -148,6 +150,7 @@ DEVICE_STATUS_FIELDS = _fields(
     replicas=_fields(
         """slot deployment workload version state term healthy since restarts proved
         ended""",
+        conditions=CONDITION_FIELDS,
         reason=FREE_TEXT,
         job=JOB_FIELDS,
     ),

@@ -1,0 +1,14 @@
+"""The API type of a replica's conditions."""
+
+from collections.abc import Iterable
+
+from edge.model import Condition
+
+
+class ConditionRow(Condition, frozen=True, forbid_unknown_fields=False):
+    """A fact about a replica, for programs. Later releases may add kinds, codes and values."""
+
+
+def condition_rows(conditions: Iterable[Condition]) -> tuple[ConditionRow, ...]:
+    """Convert conditions to their API type."""
+    return tuple(ConditionRow(each.kind, each.code, each.values) for each in conditions)

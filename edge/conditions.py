@@ -1,0 +1,73 @@
+"""The kinds of condition that a replica can have, and how to add and find one.
+
+Programs decide by conditions; ``reason`` is only for people. A reader ignores the kinds, codes and
+values that it does not know, so adding one needs no schema version. Released ones never change.
+"""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from edge.model import CONDITION_VALUE_MAX, CONDITIONS_MAX, Condition, ReplicaStatus
+
+FEATURE = "conditions"
+"""Listed in a report that has conditions; `edge.legacy_status` translates all other reports."""
+
+HOLD = "hold"
+"""The replica may not update, start or run. The code names the cause."""
+EXIT = "exit"
+"""The last failure since the replica ran stably was an exit. The code is the exit code."""
+ROTATION = "rotation"
+"""A secret is being rotated. The code is a `RotationState`; ``failed`` lists the ``secrets``."""
+LOG_FORWARDING = "log-forwarding"
+"""``failed``: a collector does not get all logs, because of ``problem``."""
+COMPATIBLE_COPY = "compatible-copy"
+"""``running``: a downgraded device runs the revision's copy for Tutti 0.2.0. Set by the hub."""
+RECOVERY = "recovery"
+"""``promote``: the replica waits for an operator to promote its data; see `Promotion`."""
+ADVICE = "advice"
+"""``run``: the ``command`` helps to diagnose or repair the replica."""
+
+
+class HasConditions(Protocol):
+    """A replica's status in a report, or its row in the API."""
+
+    @property
+    def conditions(self) -> Sequence[Condition]:
+        """Return the replica's conditions."""
+
+
+def create(kind: str, code: str, **values: str) -> Condition:
+    """Return a condition without its empty values, and with long ones cut to fit in a report."""
+    bounded = {name: value[:CONDITION_VALUE_MAX] for name, value in values.items() if value}
+    return Condition(kind=kind, code=code, values=bounded)
+
+
+def add(status: ReplicaStatus, *conditions: Condition) -> ReplicaStatus:
+    """Return a replica's status with more conditions, as far as they fit in a report."""
+    return replace(status, conditions=(*status.conditions, *conditions)[:CONDITIONS_MAX])
+
+
+def find(replica: HasConditions, kind: str, code: str = "") -> Condition | None:
+    """Return a replica's first condition of a kind, and with ``code`` if that is given."""
+    for condition in replica.conditions:
+        if condition.kind == kind and code in {"", condition.code}:
+            return condition
+    return None
+
+
+def find_value(replica: HasConditions, kind: str, name: str) -> str:
+    """Return a value of a replica's first condition of a kind, or ""."""
+    condition = find(replica, kind)
+    return condition.values.get(name, "") if condition else ""
+
+
+def advise(command: str) -> Condition:
+    """Return the condition that suggests a command to the operator."""
+    return create(ADVICE, "run", command=command)
+
+
+def suggested_command(replica: HasConditions) -> str:
+    """Return the command that helps with a replica's state, or ""."""
+    return find_value(replica, ADVICE, "command")
