@@ -26,7 +26,7 @@ CLOCK_SYNC_COMMAND = "timedatectl set-ntp true"
 DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES, DISK_LOW_MIN_BYTES = 0.10, 1024 * MIB, 160 * MIB
 """The low disk space threshold: 10 % of the disk, but between 160 MiB and 1 GiB.
 
-The minimum is a typical image plus the 64 MiB that `node.device.disk_space` reserves.
+The minimum is a typical image plus the 64 MiB that `edge.disk_space` reserves.
 """
 HUB_DISK_FULL_BYTES = MIB
 """With less free space, small writes may still fit into the hub's database, but not for long."""

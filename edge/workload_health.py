@@ -12,7 +12,7 @@ from msgspec import Struct
 from edge.api.nodes import JobRow, ReplicaRow
 from edge.documents import Deployment
 from edge.model import Run, Workload
-from edge.runs import dependencies, schedule
+from edge.runs import schedule
 from edge.runs.history import FAILED_OUTCOMES
 from edge.units import MINUTE
 
@@ -230,11 +230,3 @@ def _next_run(run: Run, after: float) -> tuple[float, float] | None:
         return None
     following = schedule.next_scheduled_time(run, due_at)
     return due_at, min(due_at + run.late, following or due_at + run.late)
-
-
-def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
-    """Return the replicas of run-once jobs that failed in a revision."""
-    known = {each.name: each for each in newest.workloads}
-    jobs = {name for name in known if dependencies.is_run_once_job(name, known)}
-    failed = (newest.name, newest.version, "failed")
-    return [e for e in rows if (e.deployment, e.revision, e.state) == failed and e.workload in jobs]

@@ -12,7 +12,7 @@ from itertools import islice
 
 from msgspec import Struct, field
 
-from edge import health_rules, replicated_data, workload_health
+from edge import health_rules, replicated_data, rollout_status, workload_health
 from edge.api.alerts import AlertRow
 from edge.api.blobs import ImageStore
 from edge.api.broker import BrokerCheck
@@ -20,14 +20,13 @@ from edge.api.deployments import RolloutRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeProgress
-from edge.ctl.deploy.planning import retries
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.net import dns_status
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
-from edge.ctl.rollout import outcome
 from edge.ctl.secrets import rotation
 from edge.ctl.upgrade import progress as upgrade_progress
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.documents import Deployment, compatible, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
@@ -38,7 +37,6 @@ from edge.services import firewalls
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
 from edge.workload_health import WorkloadInput
-from node.device.disk_space import DISK_FULL_PROBLEM
 
 CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
 MAX_LISTED = 5
@@ -619,7 +617,7 @@ def _rollouts(fleet: DoctorInput) -> Iterator[Finding]:
     for row in (each for each in fleet.rollouts if each.phase == "done"):
         if nodes := sorted({each.node for each in row.units if each.bad}):
             text = f"{row.name}: revision {row.version} is not running on {_list_names(nodes)}"
-            retry = outcome.retry_command(row.name, row.version)
+            retry = rollout_status.retry_command(row.name, row.version)
             advice = f"edgectl rollout status {row.name} shows why; retry with {retry}"
             yield problem_finding("rollouts", f"{text}, where it failed", advice)
 
@@ -629,11 +627,11 @@ def _blocked_rollouts(fleet: DoctorInput) -> Iterator[Finding]:
     for row in fleet.rollouts:
         subject = f"{row.name}: revision {row.version}"
         newest = fleet.deployments.get(row.name)
-        is_stalled = row.phase == "paused" and not outcome.is_paused_by_operator(row)
+        is_stalled = row.phase == "paused" and not rollout_status.is_paused_by_operator(row)
         if row.stranded:
-            problem, command = outcome.diagnose_blocked_devices(row)
+            problem, command = rollout_status.diagnose_blocked_devices(row)
             yield problem_finding("rollouts", f"{subject} is blocked: {problem}", command)
-        elif is_stalled and newest and retries.has_empty_wave(newest, row):
+        elif is_stalled and newest and rollout_status.has_empty_wave(newest, row):
             advice = f"edgectl deploy FILE, or edgectl rollout promote {row.name}"
             yield problem_finding("rollouts", f"{subject} is paused: {row.reason}", advice)
 

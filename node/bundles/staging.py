@@ -19,11 +19,11 @@ from edge import decoding, files
 from edge.bundles import layout, reader
 from edge.bundles.layout import IndexEntry
 from edge.bundles.reader import OfflineBundle
+from edge.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 from edge.errors import StoreError
 from edge.units import MIB
 from node.bundles.context import STAGING_FOLDER
 from node.device import checksum
-from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 
 RECORD_FILE = "import.json"
 APPLIED_FILE = "applied"

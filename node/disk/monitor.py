@@ -15,6 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import decoding
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.errors import StoreError
 from edge.text_utils import join_truncated
 from edge.units import MIB
@@ -22,7 +23,6 @@ from node.containers import container_spec, processes
 from node.containers.podman_api import run_in_thread
 from node.desired.agent import Agent
 from node.device import checksum
-from node.device.disk_space import DISK_FULL_PROBLEM
 from node.disk import rules
 from node.disk.reserve import Reserve
 from node.disk.rules import Consumer, DiskStats, Space

@@ -7,9 +7,9 @@ is measured, gets one part of its reserve, and is measured again when that part 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Literal, NamedTuple
 
+from edge.disk_space import DISK_RESERVE
 from edge.names import deployment_of
 from edge.units import KIB, MIB, format_size
-from node.device.disk_space import DISK_RESERVE
 
 RESERVE_PARTS = 8
 LAST_PARTS = 3

@@ -10,12 +10,12 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
-from node.device.disk_space import DISK_FULL_PROBLEM
 from node.rollout import budget_messages, limits, update_permits
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits

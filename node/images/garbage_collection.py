@@ -15,6 +15,7 @@ from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from edge import decoding
+from edge.disk_space import FreeSpace
 from edge.errors import StoreError
 from edge.names import Digest, Short
 from edge.units import MIB
@@ -23,7 +24,6 @@ from node.containers.replica import Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.device import checksum
-from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.registry_proxy import partial
 from node.images.retention import ImageRemoval, RetentionInput

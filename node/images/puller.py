@@ -10,13 +10,12 @@ from weakref import WeakValueDictionary
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import image_keys
+from edge import disk_space, image_keys
+from edge.disk_space import DISK_RESERVE, FreeSpace
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, StoreError, TemporaryError
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 from node.containers.actions import Pull
 from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
-from node.device import disk_space
-from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images import pull_route, retention, signature_policy
 from node.images.garbage_collection import PULLED_IMAGES_FILE, PulledImages
 from node.images.registry_proxy import partial

@@ -20,14 +20,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import disk_space
+from edge.disk_space import FreeSpace
 from edge.documents import Deployment
 from edge.model import Image, PlatformImage, ReplicaPlace
 from edge.placement import platforms
 from edge.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.device import disk_space
-from node.device.disk_space import FreeSpace
 
 UNUSED_IMAGE_TTL = HOUR
 """Seconds that an unused image is kept, in case its replica moves back to this device."""

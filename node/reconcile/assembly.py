@@ -6,6 +6,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from edge.disk_space import FreeSpace
 from edge.names import Slot
 from node.containers.container_spec import HostSettings
 from node.containers.podman_runtime import PodmanRuntime
@@ -15,7 +16,6 @@ from node.containers.vault import Vault
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import facts, zstd_support
-from node.device.disk_space import FreeSpace
 from node.images import hub_source, retention
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller

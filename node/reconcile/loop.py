@@ -19,6 +19,7 @@ from functools import partial
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.disk_space import FreeSpace
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import Port, ReplicaStatus
 from edge.names import Slot
@@ -42,7 +43,6 @@ from node.desired import active_hours
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.desired.wakeup import Wakeup
-from node.device.disk_space import FreeSpace
 from node.images import repair
 from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller

@@ -21,6 +21,8 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import disk_space
+from edge.disk_space import FreeSpace
 from edge.model import ReplicaStatus
 from edge.names import Slot
 from node.containers import container_spec
@@ -33,8 +35,6 @@ from node.containers.replica import (
     Replica,
     RuntimeSnapshot,
 )
-from node.device import disk_space
-from node.device.disk_space import FreeSpace
 from node.reconcile import backends, backoff, job_step, next_step, standby
 from node.reconcile.backends import Readiness
 from node.reconcile.backoff import RestartRecord

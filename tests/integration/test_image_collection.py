@@ -6,11 +6,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from edge.disk_space import FreeSpace
 from edge.errors import RuntimeFailure
 from edge.model import MIB, Image, PlatformImage
 from node.containers.actions import Pull
 from node.device import facts
-from node.device.disk_space import FreeSpace
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.retention import UNUSED_IMAGE_TTL
 from node.reconcile import perform

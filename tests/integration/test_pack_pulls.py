@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from edge.blobs import image_index, podman_store, stored_layers
 from edge.blobs.image_index import TAR_MEDIA_TYPE, ImageIndex, Layer, sha256_digest
+from edge.disk_space import DISK_RESERVE, FreeSpace
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TrustError
 from edge.model import MIB, Image, PlatformImage
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
 from node.device import facts
-from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images import retention, signature_policy
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from edge.disk_space import DISK_RESERVE, FreeSpace
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import MIB, Image, PlatformImage
 from edge.placement import platforms
@@ -19,7 +20,6 @@ from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from node.containers.actions import Pull
 from node.device import facts
-from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import PROXY_COMMAND, RegistryProxyProcess

@@ -13,7 +13,7 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import trust
+from edge import rollout_status, trust
 from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
@@ -135,7 +135,11 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
     if draft.plan.is_new_version or not any(row.revision < row.wanted for row in replicas):
         return False
     rollout, _ = fleet.hub.get_rollout_status(draft.plan.name)
-    if rollout is None or rollout.phase == "waiting" or outcome.is_paused_by_operator(rollout):
+    if (
+        rollout is None
+        or rollout.phase == "waiting"
+        or rollout_status.is_paused_by_operator(rollout)
+    ):
         return False
     outdated = outcome.outdated_replicas(rollout)
     window = draft.deployment.rollout.window if draft.deployment.rollout else None
@@ -271,7 +275,7 @@ def watch_deployments(
     failed: list[CommandExit] = []
     for draft in drafts:
         if draft.has_failed:
-            retry = outcome.retry_command(draft.plan.name, draft.plan.version)
+            retry = rollout_status.retry_command(draft.plan.name, draft.plan.version)
             terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
         try:
             rotation_watch.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)

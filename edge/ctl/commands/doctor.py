@@ -9,7 +9,7 @@ from itertools import islice
 import click
 from msgspec.structs import replace
 
-from edge import tls
+from edge import rollout_status, tls
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.upgrades import UpgradeProgress
@@ -25,7 +25,7 @@ from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
-from edge.ctl.rollout import current_revision, move_checks, outcome, rebalancing
+from edge.ctl.rollout import current_revision, move_checks, rebalancing
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.documents import SiteSettings
@@ -182,7 +182,7 @@ def _rollouts(fleet: Fleet) -> Iterator[RolloutRow]:
 
 def _lapsed_rollbacks(fleet: Fleet, rollouts: Iterable[RolloutRow]) -> Iterator[tuple[str, str]]:
     for row in rollouts:
-        if row.fallback and row.phase in outcome.ROLLED_BACK_PHASES:
+        if row.fallback and row.phase in rollout_status.ROLLED_BACK_PHASES:
             with suppress(RequestError):  # the hub has lost the revision
                 fleet.sync_restricted_keys()
                 data = fleet.hub.revision(row.name, row.fallback)

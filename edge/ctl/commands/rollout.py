@@ -8,7 +8,7 @@ from functools import partial
 import click
 import msgspec
 
-from edge import secret_rotation
+from edge import rollout_status, secret_rotation
 from edge.ctl.build import origins
 from edge.ctl.deploy import rotation_watch, submission, watch
 from edge.ctl.deploy.planning import overrides, planner, undo
@@ -258,7 +258,7 @@ def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unprove
 
 def _describe_data(fleet: Fleet, view: RolloutView) -> list[str]:
     """Return what a failed update means for the volumes; nothing for any other rollout."""
-    has_failed = view.phase in outcome.ROLLED_BACK_PHASES or outcome.failed_replicas(view)
+    has_failed = view.phase in rollout_status.ROLLED_BACK_PHASES or outcome.failed_replicas(view)
     if not has_failed or view.version == 1:
         return []
     from edge.ctl.deploy import data_report

@@ -11,7 +11,7 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import manifest
+from edge import manifest, rollout_status
 from edge.api.deployments import Status
 from edge.ctl.apply import export
 from edge.ctl.deploy import submission, watch
@@ -22,7 +22,7 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import all_at_once, old_revisions, outcome
+from edge.ctl.rollout import all_at_once, old_revisions
 from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.workloads import REPLICAS_MAX
@@ -198,7 +198,10 @@ def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest)
     phase = rollout.phase if rollout and rollout.version == newest.version else ""
     if phase == "done":
         return newest
-    if phase not in outcome.ROLLED_BACK_PHASES and (request.verb, request.target) != ("stop", name):
+    if phase not in rollout_status.ROLLED_BACK_PHASES and (request.verb, request.target) != (
+        "stop",
+        name,
+    ):
         request.refuse(
             f"the rollout of revision {newest.version} has not finished; let it finish (see "
             f"`edgectl rollout status {name}`), or run `edgectl rollout abort {name}`"

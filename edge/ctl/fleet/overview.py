@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import health_rules, workload_health
+from edge import health_rules, rollout_status
 from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -221,7 +221,7 @@ def _rollout(
         if failed and row.phase == "done":
             detail += f" failed on {failed}"
             return Item(name=row.name, state="incomplete", ok=False, detail=detail)
-        if signed and (jobs := workload_health.failed_run_once_jobs(signed, replicas)):
+        if signed and (jobs := rollout_status.failed_run_once_jobs(signed, replicas)):
             detail += f"; {jobs[0].replica}: {jobs[0].reason}"
             return Item(name=row.name, state="failed", ok=False, detail=detail)
         outdated = sum(1 for each in replicas if each.wanted and each.revision != each.wanted)

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from edge import units
+from edge import disk_space, units
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
@@ -19,7 +19,6 @@ from edge.events.query import happened_at
 from edge.names import APPROVAL_LABEL
 from edge.services import log_policy
 from edge.text_utils import escape_unprintable, pluralise, replace_unprintable
-from node.device import disk_space
 
 PS_FIELDS = (
     "deployment",

@@ -12,9 +12,12 @@ from collections.abc import Mapping
 from typing import Literal
 
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.rollout.outcome import failed_on_all_devices, failed_replicas, is_paused_by_operator
+from edge.ctl.rollout.outcome import failed_on_all_devices, failed_replicas
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
+from edge.rollout_status import (
+    is_paused_by_operator,
+)
 from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen

@@ -5,10 +5,11 @@ from contextlib import suppress
 
 from msgspec import Struct
 
+from edge import rollout_status
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.rollout import old_revisions, outcome
+from edge.ctl.rollout import old_revisions
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
 
@@ -39,7 +40,7 @@ def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
         return CurrentRevision(newest=newest, effective=newest)
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
     effective = newest
-    if rollout and rollout.phase in {"going-back", *outcome.ROLLED_BACK_PHASES}:
+    if rollout and rollout.phase in {"going-back", *rollout_status.ROLLED_BACK_PHASES}:
         rows = fleet.hub.revisions(newest.name)
         effective = old_revisions.fetch_revision(fleet, newest, newest.fallback, rows)
     return CurrentRevision(newest=newest, effective=effective, rollout=rollout)

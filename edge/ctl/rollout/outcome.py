@@ -14,12 +14,16 @@
 
 import msgspec
 
-from edge.api.deployments import RolloutRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.names import Slot, replica_of
+from edge.rollout_status import (
+    ROLLED_BACK_PHASES,
+    diagnose_blocked_devices,
+    is_paused_by_operator,
+    retry_command,
+)
 from edge.text_utils import join_truncated
 
-ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
 DEFAULT_FAILURE_REASON = "a replica failed"
 
 
@@ -119,15 +123,6 @@ def _healthy_count(rollout: RolloutView) -> int:
     return sum(e.proved or (e.healthy and e.version == late and not e.bad) for e in rollout.units)
 
 
-def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
-    """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
-    is_rollback = rollout.phase in {"going-back", *ROLLED_BACK_PHASES}
-    verb, action = ("roll back", "abort") if is_rollback else ("update", "promote")
-    cause = "the devices that tested the revision were revoked, or their reports are unusable"
-    problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
-    return problem, f"edgectl rollout {action} {rollout.name}"
-
-
 def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
     subject = f"{rollout.name}: revision {rollout.version}"
@@ -144,11 +139,6 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
 
 
-def retry_command(name: str, version: int) -> str:
-    """Return the command that deploys a revision's content again, without its manifest."""
-    return f"edgectl rollout undo {name} --to {version}"
-
-
 def stuck_replicas_problem(rollout: RolloutView) -> str:
     """Return an error if replicas rejected a finished revision but work with an older one, or "".
 
@@ -162,13 +152,6 @@ def stuck_replicas_problem(rollout: RolloutView) -> str:
     problem = f"it failed on {join_truncated(stuck)} and was rolled back only there"
     retry = f"deploy it again, or run `{retry_command(rollout.name, rollout.version)}`"
     return f"{subject}: {problem}; to retry, {retry}"
-
-
-def is_paused_by_operator(rollout: RolloutRow) -> bool:
-    command = rollout.control
-    if command is None or rollout.phase != "paused":
-        return False
-    return command.action == "pause" and command.target == rollout.version
 
 
 def failed_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:

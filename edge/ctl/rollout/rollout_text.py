@@ -14,9 +14,12 @@ from edge.api.deployments import Revision
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout import control
-from edge.ctl.rollout.outcome import failed_replicas, is_paused_by_operator, outdated_replicas
+from edge.ctl.rollout.outcome import failed_replicas, outdated_replicas
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
+from edge.rollout_status import (
+    is_paused_by_operator,
+)
 from edge.text_utils import join_truncated
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 
 from edge import envelope
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.errors import StoreError
 from edge.model import Run
 from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.containers import container_spec
 from node.desired.observed import ObservedState
-from node.device.disk_space import DISK_FULL_PROBLEM
 from node.failover.loop import MAX_INBOX_SIZE, FailoverLoop
 from node.failover.update_permits import WAITING_FOR_IMAGE_REASON
 from node.rollout import budget_messages

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from edge.disk_space import FreeSpace
 from edge.errors import RuntimeFailure
 from edge.model import MIB
 from node.containers.actions import Pull
-from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.garbage_collection import PULLED_IMAGES_FILE, ImageCollector, PulledImages
 from node.images.registry_proxy import partial

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from edge.disk_space import FreeSpace
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import MIB
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
 from node.containers.runtime import ProxyPull
-from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller

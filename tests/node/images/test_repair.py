@@ -7,9 +7,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from edge.disk_space import FreeSpace
 from edge.model import MIB
 from node.containers.actions import Pull
-from node.device.disk_space import FreeSpace
 from node.images import repair
 from node.images.damage import ImageDamage
 from node.images.garbage_collection import PulledImages

@@ -3,10 +3,10 @@
 import msgspec
 from msgspec.structs import replace
 
+from edge.disk_space import FreeSpace
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Replica
 from node.desired import desired_replicas
-from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, outcome, planner
 from tests.support.planning import Device, kinds, ready, running
 from tests.support.replicas import (

@@ -4,13 +4,14 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from edge import rollout_status
 from edge.ctl.build import origins
 from edge.ctl.deploy.planning import planner, unverified
 from edge.ctl.deploy.planning.planner import DeployRequest
 from edge.ctl.fleet import restricted_keys
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
-from edge.ctl.rollout import current_revision, outcome
+from edge.ctl.rollout import current_revision
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 
@@ -36,7 +37,7 @@ def with_released_images(fleet: Fleet, request: DeployRequest) -> tuple[DeployRe
 def _fetch_running_unverified(fleet: Fleet, newest: Deployment) -> Deployment:
     """Return the newest revision, or its rollback target if it was rolled back."""
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name) if newest.fallback else None
-    if rollout is None or rollout.phase not in {"going-back", *outcome.ROLLED_BACK_PHASES}:
+    if rollout is None or rollout.phase not in {"going-back", *rollout_status.ROLLED_BACK_PHASES}:
         return newest
     if running := planner.fetch_unverified_revision(fleet, newest.name, newest.fallback):
         return running

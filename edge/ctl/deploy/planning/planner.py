@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from edge import documents, placement, trust
+from edge import documents, placement, rollout_status, trust
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.planning import port_conflicts, retries, unverified, wave_resolution
 from edge.ctl.deploy.planning.port_conflicts import BlueGreenConflict, SitePortConflict
@@ -369,7 +369,7 @@ def _revision_to_deploy(
         if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
             failure = "partial"
         has_other_waves = request.can_retry and before.rollout != deployment.rollout
-        if has_other_waves and retries.has_empty_wave(before, rollout):
+        if has_other_waves and rollout_status.has_empty_wave(before, rollout):
             failure = "partial"
         if not failure or (failure == "partial" and not request.can_retry):
             return before, bool(failure)

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy.planning import overrides
-from edge.ctl.rollout.outcome import ROLLED_BACK_PHASES
 from edge.documents import Control, Deployment
 from edge.errors import ManifestError
 from edge.manifest import Manifest, WaveDraft
@@ -25,6 +24,9 @@ from edge.placement import NodeView
 from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout.waves import lot
+from edge.rollout_status import (
+    ROLLED_BACK_PHASES,
+)
 
 MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
 SITE_LABEL_KEY = "site"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge import rollout_status
 from edge.ctl.rollout import outcome
 from edge.ctl.rollout.outcome import (
     RolloutDone,
@@ -111,13 +112,13 @@ def test_stalled_message_names_the_usable_commands():
 def test_operator_pause_is_in_progress():
     rollout = rollout_view(phase="paused", control=control_row("pause"))
     assert outcome.classify_rollout(rollout, 2) == RolloutInProgress()
-    assert outcome.is_paused_by_operator(rollout)
+    assert rollout_status.is_paused_by_operator(rollout)
 
 
 @pytest.mark.parametrize("other", [control_row("resume"), control_row("pause", target=1), None])
 def test_other_commands_do_not_count_as_an_operator_pause(other):
     rollout = rollout_view(phase="paused", control=other)
-    assert not outcome.is_paused_by_operator(rollout)
+    assert not rollout_status.is_paused_by_operator(rollout)
     assert isinstance(outcome.classify_rollout(rollout, 2), RolloutStalled)
 
 

@@ -1,0 +1,50 @@
+"""Reads the API's status of a rollout, for both `edgectl`'s commands and `edge.health`."""
+
+from collections.abc import Iterable
+
+from edge.api.deployments import RolloutRow
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.runs import dependencies
+from edge.text_utils import join_truncated
+from edge.trust import evidence
+
+ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
+
+
+def is_paused_by_operator(rollout: RolloutRow) -> bool:
+    command = rollout.control
+    if command is None or rollout.phase != "paused":
+        return False
+    return command.action == "pause" and command.target == rollout.version
+
+
+def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
+    """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
+    is_rollback = rollout.phase in {"going-back", *ROLLED_BACK_PHASES}
+    verb, action = ("roll back", "abort") if is_rollback else ("update", "promote")
+    cause = "the devices that tested the revision were revoked, or their reports are unusable"
+    problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
+    return problem, f"edgectl rollout {action} {rollout.name}"
+
+
+def retry_command(name: str, version: int) -> str:
+    """Return the command that deploys a revision's content again, without its manifest."""
+    return f"edgectl rollout undo {name} --to {version}"
+
+
+def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
+    """Return whether too few devices of the current wave still have a replica for it to pass."""
+    if not (newest.rollout and status) or status.phase not in {"rolling", "paused"}:
+        return False
+    hosts = [evidence.Seen(node=each.node, proved=True) for each in status.units]
+    is_last = status.wave >= status.waves
+    return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
+
+
+def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
+    """Return the replicas of run-once jobs that failed in a revision."""
+    known = {each.name: each for each in newest.workloads}
+    jobs = {name for name in known if dependencies.is_run_once_job(name, known)}
+    failed = (newest.name, newest.version, "failed")
+    return [e for e in rows if (e.deployment, e.revision, e.state) == failed and e.workload in jobs]
