@@ -148,7 +148,7 @@ class SimFaultInjector:
         choices = [*node.backups, None]
         backup = self.kernel.seeded_rng(f"spoil {node.name} {node.starts}").choice(choices)
         if backup is None:
-            node.disk.content.files[STATE_FILE] = CORRUPT_FILE_CONTENT
+            node.disk.content.files[STATE_FILE.name] = CORRUPT_FILE_CONTENT
             node.log("old-disk", "the device's failover state file is corrupted")
         else:
             node.disk.restore(backup)

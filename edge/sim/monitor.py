@@ -6,8 +6,8 @@
 from dataclasses import dataclass, field
 from itertools import pairwise
 
+from edge import decoding
 from edge.documents import Deployment
-from edge.errors import WireError
 from edge.names import deployment_of, workload_of
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
@@ -62,7 +62,7 @@ class InvariantMonitor:
 
         They are read from the disk, because they are written there before anything acts on them.
         """
-        saved = _decode_state(node.disk.read_file(STATE_FILE))
+        saved = _decode_state(node.disk.read_file(STATE_FILE.name))
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0) and not self._was_removed(slot):
@@ -95,7 +95,4 @@ class InvariantMonitor:
 
 
 def _decode_state(content: bytes) -> owners.SavedFailoverState:
-    try:
-        return owners.decode(content) if content else owners.SavedFailoverState()
-    except WireError:
-        return owners.SavedFailoverState()
+    return decoding.try_decode(content, STATE_FILE.shape) or owners.SavedFailoverState()

@@ -12,22 +12,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
 
-from edge import decoding, files
+from edge import files
 from edge.bundles import layout, reader
 from edge.bundles.layout import IndexEntry
 from edge.bundles.reader import OfflineBundle
 from edge.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 from edge.errors import StoreError
-from edge.units import MIB
 from node.bundles.context import STAGING_FOLDER
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 
-RECORD_FILE = "import.json"
 APPLIED_FILE = "applied"
-RECORD_MAX_BYTES = 1 * MIB
 REPORTS_FOLDER = "bundle-reports"
 """The folder, within the runtime folder, in which the daemon collects the signed reports."""
 
@@ -46,6 +42,9 @@ class ImportRecord(Struct, frozen=True, kw_only=True):
     """The bundle's folder on the drive, if its images were not copied."""
 
 
+RECORD_FILE = StateFile("import.json", ImportRecord, on_damage="ignore")
+
+
 class Staging(Struct, frozen=True):
     """Reads and writes the bundle folder of a device."""
 
@@ -58,10 +57,7 @@ class Staging(Struct, frozen=True):
 
     def read_record(self) -> ImportRecord | None:
         """Return the last import, or None if there is none or its record is damaged."""
-        with suppress(StoreError, *decoding.DECODE_ERRORS):
-            content = checksum.read_and_verify(self.folder / RECORD_FILE, at_most=RECORD_MAX_BYTES)
-            return msgspec.json.decode(content or b"", type=ImportRecord)
-        return None
+        return StateFolder(self.folder).load(RECORD_FILE)
 
     def has_copy(self, record: ImportRecord) -> bool:
         """Return whether an import's files are still kept."""
@@ -80,7 +76,7 @@ class Staging(Struct, frozen=True):
                 self._remove_other_copies()
                 try:
                     self._copy(bundle, record)
-                    checksum.write(self.folder / RECORD_FILE, msgspec.json.encode(record))
+                    StateFolder(self.folder).save(RECORD_FILE, record)
                 finally:
                     self._remove_other_copies()
         except BlockingIOError as error:

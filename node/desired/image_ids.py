@@ -5,22 +5,20 @@ device of that architecture reads the ID from the registry's image manifest and 
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
-from edge.errors import StoreError
 from edge.names import Digest
 from edge.placement import platforms
 from node.containers.replica import Replica
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 
-IMAGE_IDS_FILE = "image-ids.json"
 MAX_CACHED_IDS = 256  # as many images as a device holds; the newest are kept
 MAX_CACHE_FILE_BYTES = 64 * 1024  # bytes; a full cache is half of this
+IMAGE_IDS_FILE = StateFile(
+    "image-ids.json", dict[Digest, Digest], on_damage="ignore", max_bytes=MAX_CACHE_FILE_BYTES
+)
 
 
 class ImageIdCache:
@@ -28,11 +26,8 @@ class ImageIdCache:
 
     def __init__(self, folder: Path) -> None:
         """Load the cache; a damaged file counts as empty."""
-        self._path = folder / IMAGE_IDS_FILE
-        self._ids: dict[str, str] = {}
-        with suppress(StoreError, *decoding.DECODE_ERRORS):
-            content = checksum.read_and_verify(self._path, at_most=MAX_CACHE_FILE_BYTES)
-            self._ids = msgspec.json.decode(content or b"{}", type=dict[Digest, Digest])
+        self._folder = StateFolder(folder)
+        self._ids = self._folder.load(IMAGE_IDS_FILE) or {}
 
     def add(self, manifest: str, image_id: str) -> None:
         """Cache a manifest's image ID; raise `StoreError` if it cannot be saved.
@@ -41,7 +36,7 @@ class ImageIdCache:
         """
         others = [each for each in self._ids.items() if each[0] != manifest]
         self._ids = dict((*others, (manifest, image_id))[-MAX_CACHED_IDS:])
-        checksum.write(self._path, msgspec.json.encode(self._ids))
+        self._folder.save(IMAGE_IDS_FILE, self._ids)
 
     def resolve(self, image_id: str) -> str:
         """Return the cached image ID for a manifest digest, or else the argument."""

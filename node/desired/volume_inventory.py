@@ -11,23 +11,21 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
 from edge.documents import Deployment
 from edge.documents.voices import REPORTED_VOLUMES_MAX
 from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
-from edge.units import HOUR, MIB
+from edge.units import HOUR
 from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.desired import volume_terms
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 
-VOLUME_USAGE_FILE = "volume-users.json"
-VOLUME_TERMS_FILE = "volume-terms.json"
+VOLUME_USAGE_FILE = StateFile("volume-users.json", tuple[VolumeStatus, ...], on_damage="ignore")
+VOLUME_TERMS_FILE = StateFile("volume-terms.json", volume_terms.History, on_damage="ignore")
 """A file of its own, because release 0.3.0 rejects unknown fields in the other."""
-MAX_INVENTORY_FILE_BYTES = MIB
 LIST_TIMEOUT = 5.0
 """Seconds to wait for Podman to list the volumes; the status report waits meanwhile."""
 MAX_INVENTORY_AGE = HOUR
@@ -85,19 +83,12 @@ class VolumeInventory:
         on_removed: Callable[[VolumeStatus], None],
     ) -> None:
         """Load the last inventory from the state folder."""
-        self._path = folder / VOLUME_USAGE_FILE
+        self._folder = StateFolder(folder)
         self._list_volumes = list_volumes
         self._on_removed = on_removed
-        self._known: tuple[VolumeStatus, ...] | None = None
+        self._known = self._folder.load(VOLUME_USAGE_FILE)
         self._listed: tuple[object, float] | None = None
-        with suppress(StoreError, *decoding.DECODE_ERRORS):
-            if content := checksum.read_and_verify(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
-                self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
-        self._terms_path = folder / VOLUME_TERMS_FILE
-        self._history: volume_terms.History = {}
-        with suppress(StoreError, *decoding.DECODE_ERRORS):
-            content = checksum.read_and_verify(self._terms_path, at_most=MAX_INVENTORY_FILE_BYTES)
-            self._history = msgspec.json.decode(content or b"{}", type=volume_terms.History)
+        self._history = self._folder.load(VOLUME_TERMS_FILE) or {}
 
     def invalidate(self) -> None:
         """Make the next `read` query Podman."""
@@ -125,8 +116,7 @@ class VolumeInventory:
         if history != self._history:
             self._history = history
             with suppress(StoreError):  # a full disk must not stop reports
-                content = msgspec.json.encode(history)
-                await asyncio.to_thread(checksum.write, self._terms_path, content)
+                await asyncio.to_thread(self._folder.save, VOLUME_TERMS_FILE, history)
         return tuple(volume_terms.with_terms(each, history) for each in known)
 
     async def _refresh(
@@ -156,6 +146,6 @@ class VolumeInventory:
                 self._on_removed(volume)
         if _without_seeds(self._known) != _without_seeds(before or ()):
             with suppress(StoreError):  # a full disk must not stop reports
-                content = msgspec.json.encode(_without_seeds(self._known))
-                await asyncio.to_thread(checksum.write, self._path, content)
+                saved = _without_seeds(self._known)
+                await asyncio.to_thread(self._folder.save, VOLUME_USAGE_FILE, saved)
         return self._known

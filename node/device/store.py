@@ -28,18 +28,15 @@ from typing import Any
 
 import msgspec
 
-from edge import decoding, documents, envelope, files, model
+from edge import documents, envelope, files, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.units import MIB
-from node.device import checksum
+from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
 
 MAX_STATE_FILE_BYTES = 4 * MIB
 MAX_HEADS_FILE_BYTES = 64 * MIB  # about 400,000 documents, including deleted ones
-ROLLOUT_HEALTH_STATE_FILE = "trials.json"
-PEER_HEALTH_FILE = "peer-health.json"
-OFFLINE_ROLLOUT_FILE = "offline-rollout.json"
 
 
 class _Head(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -53,6 +50,21 @@ class _Heads(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     heads: dict[str, _Head]
 
 
+HEADS_FILE = StateFile(
+    "heads.json",
+    _Heads,
+    on_damage="set-aside",
+    max_bytes=MAX_HEADS_FILE_BYTES,
+    order="deterministic",
+)
+ASSIGNED_FILE = StateFile(
+    "share.json",
+    tuple[model.ReplicaPlace, ...],
+    on_damage="set-aside",
+    max_bytes=MAX_STATE_FILE_BYTES,
+)
+
+
 class StateStore:
     """Reads and writes the files in a device's state folder."""
 
@@ -62,8 +74,7 @@ class StateStore:
         self.documents = folder / "documents"
         self.copies = folder / "copies"
         self.revisions = folder / "revisions"
-        self.damaged: list[str] = []
-        """Corrupt files that the last `load` moved to ``damaged/``, for the event log."""
+        self.state = StateFolder(folder)
         self.repaired: list[str] = []
         """Damaged files that the last `load` restored from their copies."""
         self.missing: set[str] = set()
@@ -71,13 +82,18 @@ class StateStore:
         self.new_secrets: set[str] = set()
         """Secrets that arrived after their deployment was last removed; not to be deleted."""
 
+    @property
+    def damaged(self) -> list[str]:
+        """Return the files that were moved to ``damaged/`` since `load` began."""
+        return self.state.damaged
+
     def load(self, ledger: Ledger) -> None:
         """Verify all signed documents on disk and add them to ``ledger``, their in-memory index.
 
         Raises `Damaged` if the signatures on the fleet's key lists do not lead back to its root
         key.
         """
-        self.damaged = []
+        self.damaged.clear()
         self.repaired = []
         self.missing = set()
         self.new_secrets = set()  # they are resent on the next connection
@@ -95,6 +111,8 @@ class StateStore:
         for folder in (self.folder, self.documents, self.copies, self.revisions):
             with suppress(StoreError):  # harmless, and the next start tries again
                 files.remove_temporary_files(folder)
+        with suppress(OSError):  # the last daemon may have died between a rename and its fsync
+            files.sync_folder(self.folder)
 
     def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
         """Write new documents and then their version counters; raise `StoreError` on failure.
@@ -173,56 +191,13 @@ class StateStore:
 
     def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the saved list of replicas that this device was last running."""
-        path = self.folder / "share.json"
-        try:
-            content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b"[]"
-            return msgspec.json.decode(content, type=tuple[model.ReplicaPlace, ...])
-        except (StoreError, *decoding.DECODE_ERRORS):
-            self._set_aside(path)
-            return ()
+        return self.state.load(ASSIGNED_FILE) or ()
 
     def write_assigned_replicas(self, places: Iterable[model.ReplicaPlace]) -> None:
         """Save the list of replicas to run; call this before starting or stopping any."""
         wanted = tuple(places)
         if self.read_assigned_replicas() != wanted:
-            checksum.write(self.folder / "share.json", msgspec.json.encode(wanted))
-
-    def read_rollout_health_state(self) -> bytes:
-        """Return the saved state of rollout health checks, or b"" if missing or damaged."""
-        path = self.folder / ROLLOUT_HEALTH_STATE_FILE
-        try:
-            return checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b""
-        except StoreError:
-            self.discard_rollout_health_state()
-            return b""
-
-    def write_rollout_health_state(self, content: bytes) -> None:
-        """Save the state of rollout health checks; call this before switching revisions."""
-        checksum.write(self.folder / ROLLOUT_HEALTH_STATE_FILE, content)
-
-    def discard_rollout_health_state(self) -> None:
-        """Move the unreadable state file of rollout health checks to ``damaged/``."""
-        self._set_aside(self.folder / ROLLOUT_HEALTH_STATE_FILE)
-
-    def read_offline_rollout_state(self) -> bytes:
-        """Return the saved state of a rollout without the hub, or b"" if missing or damaged."""
-        return self._read_optional(OFFLINE_ROLLOUT_FILE)
-
-    def write_offline_rollout_state(self, content: bytes) -> None:
-        """Save the state of a rollout without the hub."""
-        checksum.write(self.folder / OFFLINE_ROLLOUT_FILE, content)
-
-    def read_peer_health(self) -> bytes:
-        """Return other devices' saved rollout results, or b"" if missing or damaged."""
-        return self._read_optional(PEER_HEALTH_FILE)
-
-    def write_peer_health(self, content: bytes) -> None:
-        checksum.write(self.folder / PEER_HEALTH_FILE, content)
-
-    def _read_optional(self, name: str) -> bytes:
-        with suppress(StoreError):
-            return checksum.read_and_verify(self.folder / name, at_most=MAX_STATE_FILE_BYTES) or b""
-        return b""
+            self.state.save(ASSIGNED_FILE, wanted)
 
     def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""
@@ -263,7 +238,7 @@ class StateStore:
         for stream in streams:
             name = f"{stream.replace('/', '+')}.json"
             files.remove(self.documents / name)
-            files.remove(self.folder / "damaged" / name)
+            files.remove(self.folder / DAMAGED_FOLDER / name)
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
@@ -312,7 +287,7 @@ class StateStore:
             return False
         if isinstance(verdict, Refused):
             self._try_to_remove(path)  # the less strict copy must not run in its place
-            self._set_aside(full)
+            self.state.set_aside(full)
             return True
         ledger.record(verdict)
         if copy and stored != copy:
@@ -330,7 +305,7 @@ class StateStore:
             self.repaired.append(path.name)
             self._try_to_write(path, copy)
         elif ledger.trust is not None:
-            self._set_aside(path)
+            self.state.set_aside(path)
 
     def _is_accepted(self, data: bytes, ledger: Ledger) -> bool:
         """Verify a stored document, and add it to the verified documents if it is valid."""
@@ -352,14 +327,6 @@ class StateStore:
         with suppress(StoreError):  # a read-only disk: the next start tries again
             files.remove(path)
 
-    def _set_aside(self, path: Path) -> None:
-        """Move a damaged file to ``damaged/`` for later inspection."""
-        self.damaged.append(path.name)
-        aside = self.folder / "damaged"
-        with suppress(OSError):  # a full disk must not keep the device from starting
-            aside.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
-            path.replace(aside / path.name)
-
     def _path(self, document: Document) -> Path:
         name = document.stream.replace("/", "+")
         if isinstance(document, Trust | Deployment | Tombstone):
@@ -371,20 +338,12 @@ class StateStore:
             stream: _Head(counter=head.counter, digest=head.digest, scope=head.scope)
             for stream, head in ledger.heads.items()
         }
-        state = _Heads(floor=ledger.floor, heads=heads)
-        content = msgspec.json.encode(state, order="deterministic")
-        checksum.write(self.folder / "heads.json", content)
+        self.state.save(HEADS_FILE, _Heads(floor=ledger.floor, heads=heads))
 
     def _restore_counters(self, ledger: Ledger) -> None:
         """Load the saved version numbers of lost documents, so older versions stay rejected."""
-        path = self.folder / "heads.json"
-        try:
-            content = checksum.read_and_verify(path, at_most=MAX_HEADS_FILE_BYTES)
-            if content is None:
-                return
-            state = msgspec.json.decode(content, type=_Heads)
-        except (StoreError, *decoding.DECODE_ERRORS):
-            self._set_aside(path)
+        state = self.state.load(HEADS_FILE)
+        if state is None:
             return
         ledger.floor = max(ledger.floor, state.floor)
         for name, head in state.heads.items():

@@ -10,25 +10,21 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.disk_space import DISK_FULL_PROBLEM
 from edge.errors import StoreError
 from edge.text_utils import join_truncated
-from edge.units import MIB
 from node.containers import container_spec, processes
 from node.containers.podman_api import run_in_thread
 from node.desired.agent import Agent
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 from node.disk import rules
 from node.disk.reserve import Reserve
 from node.disk.rules import Consumer, DiskStats, Space
 from node.settings import Settings
 
-STATE_FILE = "disk.json"
 DEFAULT_STORE = Path("/var/lib/containers/storage")
 CHECK_INTERVAL, LOW_CHECK_INTERVAL = 10.0, 2.0
 """Seconds between checks of the free space: normally, and while a disk is full."""
@@ -45,6 +41,9 @@ class _SavedState(Struct, frozen=True, kw_only=True):
     """Replica ID → the revision that filled the disk."""
     growing: frozenset[str] = frozenset()
     """The titles of the consumers that used up a part of the reserve."""
+
+
+STATE_FILE = StateFile("disk.json", _SavedState, on_damage="ignore")
 
 
 class _Disk(Struct):
@@ -71,7 +70,7 @@ class DiskMonitor:
         """Make room on a full disk, so create this before anything writes or starts Podman."""
         self._folder = state = settings.state
         self._has_new_store = asyncio.Event()
-        self._saved = self._state = _load(state / STATE_FILE)
+        self._saved = self._state = StateFolder(state).load(STATE_FILE) or _SavedState()
         self._disks = [_Disk(Reserve(state))]
         if self._state.store:
             self.set_store(Path(self._state.store))
@@ -127,7 +126,7 @@ class DiskMonitor:
             self._state = replace(self._state, growing=frozenset())
         if self._state != self._saved and not self._disks[0].is_exhausted:
             with suppress(StoreError):  # the next check tries again
-                checksum.write(self._folder / STATE_FILE, msgspec.json.encode(self._state))
+                StateFolder(self._folder).save(STATE_FILE, self._state)
                 self._saved = self._state
         self._report(agent)
 
@@ -241,10 +240,3 @@ async def _kill_replicas(slots: Collection[str]) -> None:
         for conmon in running:
             processes.kill_container_process(conmon)
         await asyncio.sleep(RESTART_WAIT)
-
-
-def _load(path: Path) -> _SavedState:
-    with suppress(StoreError, *decoding.DECODE_ERRORS):
-        if content := checksum.read_and_verify(path, at_most=MIB):
-            return msgspec.json.decode(content, type=_SavedState)
-    return _SavedState()

@@ -8,7 +8,7 @@ announce at once, at least one sees the other's notice before its own is acknowl
 before 0.3 ignore the entry. The daemon loads this module only once there is a downtime.
 """
 
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta, Struct, field
@@ -29,7 +29,6 @@ RESPREAD_PERIOD = 120.0
 """Seconds after a neighbour's downtime in which replicas are offered back."""
 RECOVERY_TIMEOUT = 120.0
 """Seconds after a plain reboot for which unhealthy replicas delay the next device."""
-StateT = TypeVar("StateT")
 
 
 class DowntimeNotice(Struct, frozen=True, array_like=True):
@@ -63,11 +62,6 @@ class DowntimeTimers(Struct, frozen=True):
     deadlines: dict[str, tuple[int, float]] = {}
     """Device ID → its notice's ID, and when that expires in seconds since boot."""
     has_begun_this_boot: bool = False
-
-
-def decode_state(content: bytes, shape: type[StateT]) -> StateT:
-    """Decode a state file; a missing or damaged one gives the empty state."""
-    return decoding.try_decode(content, shape) or shape()
 
 
 def read_gossip(view: MeshView, device: str) -> GossipBody:

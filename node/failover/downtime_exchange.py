@@ -9,13 +9,16 @@ from edge.names import Slot
 from edge.rate_limit import RateLimit, TokenBucket
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.agent import Agent
-from node.failover import downtime, handover
+from node.device.state_files import StateFile
+from node.failover import handover
 from node.failover.downtime import DowntimeTimers, DowntimeTracker, SavedDowntime
 from node.failover.models import DOWNTIME_GOSSIP_KEY, FailoverInput
 from node.failover.state_machine import NEVER_SEEN_PEER_TIMEOUT, FailoverStateMachine
-from node.failover.state_store import FailoverStore
+from node.failover.state_store import DOWNTIME_FILE_NAME, FailoverStore
 from node.failover.update_permits import GossipSender
 
+NOTICES_FILE = StateFile(DOWNTIME_FILE_NAME, SavedDowntime, on_damage="ignore")
+TIMERS_FILE = StateFile("downtime-timers.json", DowntimeTimers, on_damage="ignore")
 WRITE_RATE_LIMIT = RateLimit(burst=20.0, per_second=0.1)
 """Keeps a neighbour that changes its notice all the time from wearing out the disk."""
 
@@ -31,11 +34,10 @@ class DowntimeExchange:
         self._mesh = mesh
         self._store = store
         self._failover = failover
-        notices, timers = store.read_downtime()
         self.tracker = DowntimeTracker(
             me=failover.me,
-            saved=downtime.decode_state(notices, SavedDowntime),
-            timers=downtime.decode_state(timers, DowntimeTimers),
+            saved=store.disk.load(NOTICES_FILE) or SavedDowntime(),
+            timers=store.run.load(TIMERS_FILE) or DowntimeTimers(),
         )
         self.inputs = FailoverInput(view=MeshView(at=NEVER_TIMESTAMP), movable={}, nodes={})
         """The input of the last failover step."""
@@ -58,8 +60,8 @@ class DowntimeExchange:
         if state != self._written and self._writes.take(now):
             self._written = state
             try:
-                notices = msgspec.json.encode(saved) if saved.notices else b""
-                self._store.write_downtime(notices, msgspec.json.encode(timers))
+                self._store.run.save(TIMERS_FILE, timers)
+                self._store.disk.save(NOTICES_FILE, saved if saved.notices else None)
             except StoreError as error:
                 self._agent.emit_event("failed", "store", str(error))
         body = self.tracker.gossip

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec.structs import replace
 
 from edge.boot_wait import BOOT_WAIT_REASON
-from edge.errors import RuntimeFailure, StoreError, WireError
+from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
 from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
@@ -40,7 +40,7 @@ from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
-from node.failover.state_store import STATE_FILE, FailoverStore
+from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
 from node.failover.update_permits import GossipSender, PermitExchangeInput, UpdatePermitExchange
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
@@ -167,7 +167,7 @@ class FailoverLoop:
         else:
             voter.promises.update(promises)
         self._restore_leases()
-        if self.store.read_downtime()[0]:
+        if self.store.disk.exists(DOWNTIME_FILE_NAME):
             self.load_downtime()
 
     def load_downtime(self) -> "DowntimeExchange":
@@ -567,9 +567,9 @@ class FailoverLoop:
     def _load_state(self) -> SavedFailoverState:
         try:
             return self.store.read()
-        except (StoreError, WireError) as error:
+        except StoreError as error:
             # The site plan and the neighbours' claims will restore the terms.
-            self.agent.emit_event("damaged", STATE_FILE, str(error))
+            self.agent.emit_event("damaged", STATE_FILE.name, str(error))
             return SavedFailoverState()
 
     def _save_state(self) -> bool:

@@ -10,15 +10,11 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
-from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Slot, SlotName, Text
 from edge.trust.versions import VERSION_JUMP_MAX
-from edge.units import MIB
 
 OWNERSHIP_CONFLICT_WINDOW = 10.0
 """Seconds without a new round, after which a dispute over a replica's owner counts as over."""
-MAX_STATE_BYTES = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
 class ReplicaOwner(
@@ -45,18 +41,6 @@ class SavedFailoverState(
     """Replica → the latest job run that this device recorded as a lease quorum member."""
     longest: Seconds = 0.0
     """The longest lease this device has ever promised or known of, in seconds."""
-
-
-def encode(saved: SavedFailoverState) -> bytes:
-    """Encode the failover state for storage on disk, deterministically."""
-    return msgspec.json.encode(saved, order="deterministic")
-
-
-def decode(content: bytes) -> SavedFailoverState:
-    """Decode the stored failover state; raise `WireError` if it is damaged."""
-    if len(content) > MAX_STATE_BYTES:
-        raise WireError(f"cannot read the failover state: larger than {MAX_STATE_BYTES} bytes")
-    return decoding.decode(content, SavedFailoverState, "cannot read the failover state")
 
 
 class OwnershipTable(Struct):

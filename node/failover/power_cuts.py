@@ -2,15 +2,13 @@
 
 from contextlib import suppress
 
-import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.errors import StoreError
 from edge.names import Slot
 from edge.rate_limit import RateLimit, TokenBucket
-from edge.units import MIB
 from node.desired.agent import Agent
+from node.device.state_files import StateFile
 from node.failover import boot_wait
 from node.failover.boot_wait import BootRecord
 from node.failover.history import HistoryTracker, ReplicaHistory
@@ -19,8 +17,12 @@ from node.failover.state_machine import STARTUP_WAIT, FailoverStateMachine
 from node.failover.state_store import FailoverStore
 from node.failover.update_permits import GossipSender
 
-HISTORY_FILE = "replica-history.json"
-BOOT_RECORD_FILE = "boot-wait.json"
+HISTORY_FILE = StateFile(
+    "replica-history.json", dict[Slot, ReplicaHistory], on_damage="raise", order="deterministic"
+)
+BOOT_RECORD_FILE = StateFile(
+    "boot-wait.json", BootRecord, on_damage="ignore", order="deterministic"
+)
 WRITE_RATE_LIMIT = RateLimit(burst=60.0, per_second=0.05)
 """Keeps a neighbour that changes its gossip all the time from wearing out the disk."""
 
@@ -43,10 +45,9 @@ class PowerCutGuard:
         failover.ownership.ended |= {s: e.ended for s, e in self._written.items() if e.ended}
         self.waiting: dict[Slot, str] = {}
         """Replica ID → the owner whose boot it waits for."""
-        try:
-            content = store.read_run_file(BOOT_RECORD_FILE, at_most=MIB)
-            self._boot = msgspec.json.decode(content, type=BootRecord)
-        except (StoreError, *decoding.DECODE_ERRORS):
+        if boot := store.run.load(BOOT_RECORD_FILE):
+            self._boot = boot
+        else:
             self._set_boot_record(BootRecord(failover.started_at))
 
     @property
@@ -82,18 +83,15 @@ class PowerCutGuard:
     def _set_boot_record(self, boot: BootRecord) -> None:
         self._boot = boot
         with suppress(StoreError):  # a daemon restart then counts as a boot, which only delays
-            self._store.write_run_file(
-                BOOT_RECORD_FILE, msgspec.json.encode(boot, order="deterministic")
-            )
+            self._store.run.save(BOOT_RECORD_FILE, boot)
 
     def _read_history(self) -> dict[Slot, ReplicaHistory]:
         try:
-            content = self._store.read_state_file(HISTORY_FILE, at_most=MIB) or b"{}"
-            return msgspec.json.decode(content, type=dict[Slot, ReplicaHistory])
-        except (StoreError, *decoding.DECODE_ERRORS) as error:
-            self._agent.emit_event("damaged", HISTORY_FILE, str(error))
+            return self._store.disk.load(HISTORY_FILE) or {}
+        except StoreError as error:
+            self._agent.emit_event("damaged", HISTORY_FILE.name, str(error))
             with suppress(StoreError):
-                self._store.write_state_file(HISTORY_FILE, b"")
+                self._store.disk.save(HISTORY_FILE, None)
             return {}
 
     def _save_history(self, now: float) -> None:
@@ -102,9 +100,7 @@ class PowerCutGuard:
         if durable == self._written or not self._writes.take(now):
             return
         try:
-            self._store.write_state_file(
-                HISTORY_FILE, msgspec.json.encode(durable, order="deterministic")
-            )
+            self._store.disk.save(HISTORY_FILE, durable)
         except StoreError as error:
             self._agent.emit_event("failed", "store", str(error))
         else:

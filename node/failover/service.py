@@ -22,6 +22,7 @@ from netmesh.view import Address
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
+from node.device.state_files import RunFolder
 from node.failover.loop import FailoverLoop
 from node.failover.reporting.site_view import HEARTBEAT_FORWARD_INTERVAL
 from node.failover.state_store import FailoverStore
@@ -94,7 +95,7 @@ class FailoverService:
             agent=self.agent,
             mesh=self.mesh,
             leases=LeaseGuard(run, is_unit=self.settings.guard == "unit"),
-            store=FailoverStore(self.agent.device.store.folder, run),
+            store=FailoverStore(self.agent.device.store.state, RunFolder(run)),
             port=self.settings.mesh_port,
             clock=seconds_since_boot,
             on_desired_change=self.wakeups.request_replan,

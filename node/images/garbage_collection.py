@@ -10,11 +10,9 @@ from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 from typing import Annotated
 
-import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.disk_space import FreeSpace
 from edge.errors import StoreError
 from edge.names import Digest, Short
@@ -23,18 +21,24 @@ from node.containers.actions import Pull, required_pulls
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 from node.images import retention
 from node.images.registry_proxy import partial
 from node.images.retention import ImageRemoval, RetentionInput
 
-PULLED_IMAGES_FILE = "images.json"
 MAX_RECORDED_IMAGES = 256
 """The most images tracked for garbage collection. Further images are never removed."""
 MAX_IMAGE_NAME_CHARS = 256  # characters
 MAX_NAMES_PER_IMAGE = 8  # names under which one image was fetched
 MAX_PULLED_IMAGES_FILE_BYTES = MIB  # bytes; a full one has about 600 KiB
 ImageNames = Annotated[tuple[Short, ...], Meta(max_length=MAX_NAMES_PER_IMAGE)]
+PULLED_IMAGES_FILE = StateFile(
+    "images.json",
+    dict[Digest, ImageNames],
+    on_damage="raise",
+    max_bytes=MAX_PULLED_IMAGES_FILE_BYTES,
+    order="deterministic",
+)
 
 
 class PulledImages:
@@ -42,7 +46,7 @@ class PulledImages:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._path = folder / PULLED_IMAGES_FILE
+        self._folder = StateFolder(folder)
         self._images: dict[str, tuple[str, ...]] = {}
 
     def load(self) -> None:
@@ -50,14 +54,7 @@ class PulledImages:
 
         If the file is damaged, the list stays empty and `StoreError` is raised.
         """
-        content = checksum.read_and_verify(self._path, at_most=MAX_PULLED_IMAGES_FILE_BYTES)
-        stored = decoding.decode(
-            content or b"{}",
-            dict[Digest, ImageNames],
-            f"cannot use {self._path}",
-            raises=StoreError,
-        )
-        self._images = dict(stored)
+        self._images = self._folder.load(PULLED_IMAGES_FILE) or {}
 
     @property
     def images(self) -> Mapping[str, tuple[str, ...]]:
@@ -85,7 +82,7 @@ class PulledImages:
             self._save({i: n for i, n in self._images.items() if i != image})
 
     def _save(self, images: dict[str, tuple[str, ...]]) -> None:
-        checksum.write(self._path, msgspec.json.encode(images, order="deterministic"))
+        self._folder.save(PULLED_IMAGES_FILE, images)
         self._images = images
 
 
@@ -110,7 +107,7 @@ class ImageCollector(Struct, kw_only=True):
             self.pulled.load()
         except StoreError as error:
             text = f"{error}; images pulled earlier will not be garbage-collected"
-            self.agent.emit_event("damaged", PULLED_IMAGES_FILE, text)
+            self.agent.emit_event("damaged", PULLED_IMAGES_FILE.name, text)
 
     async def record_pull(self, pull: Pull) -> None:
         """Record an image that is about to be pulled, unless it is already present."""
@@ -128,7 +125,7 @@ class ImageCollector(Struct, kw_only=True):
             self.pulled.add(image, pull.image.reference)
             self.pulled.add(image, retention.local_image_name(pull.image, pull.platform))
         except StoreError as error:  # the pull matters more than its later cleanup
-            self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))
+            self.agent.emit_event("failed", PULLED_IMAGES_FILE.name, str(error))
 
     async def forget_failed_pull(self, pull: Pull) -> None:
         """Drop an image from the record after its pull failed.
@@ -192,4 +189,4 @@ class ImageCollector(Struct, kw_only=True):
         try:
             self.pulled.forget_image(image)
         except StoreError as error:
-            self.agent.emit_event("failed", PULLED_IMAGES_FILE, str(error))
+            self.agent.emit_event("failed", PULLED_IMAGES_FILE.name, str(error))

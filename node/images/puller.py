@@ -314,7 +314,7 @@ class ImagePuller(Struct, kw_only=True):
         try:
             self.pulled.add(image, name)
         except StoreError as error:  # the pull matters more than its later cleanup
-            self.emit_event("failed", PULLED_IMAGES_FILE, str(error))
+            self.emit_event("failed", PULLED_IMAGES_FILE.name, str(error))
 
     async def _remove_interim_images(self, image: str) -> None:
         for interim, target in retention.interim_images(self.pulled.images).items():

@@ -14,21 +14,22 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers import written_files
 from node.containers.actions import Pull, Remove, Stop
 from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.containers.runtime import Runtime
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 from node.images.damage import ImageDamage
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller
 
 INTEGRITY_CHECK_COMMAND = (sys.executable, "-Pm", "node.images.damage")
-REPAIR_HISTORY_FILE = "mended.json"
 MAX_HISTORY_FILE_BYTES = 64 * 1024  # bytes; each image has a hundred
+REPAIR_HISTORY_FILE = StateFile(
+    "mended.json", dict[str, float], on_damage="ignore", max_bytes=MAX_HISTORY_FILE_BYTES
+)
 FAILURES_BEFORE_CHECK = 3
 """Consecutive container failures after which the image is checked for corruption."""
 REGISTRY_RETRY_INTERVAL = 600.0
@@ -127,18 +128,14 @@ class ImageRepairer(Struct, kw_only=True):
 
     def _record_repair(self, image: str) -> None:
         """Save the time of this repair; raise if the last was less than a day ago."""
-        path = self.folder / REPAIR_HISTORY_FILE
+        folder = StateFolder(self.folder)
         now = self.clock()
-        try:
-            content = checksum.read_and_verify(path, at_most=MAX_HISTORY_FILE_BYTES) or b"{}"
-            known = msgspec.json.decode(content, type=dict[str, float])
-        except (StoreError, *decoding.DECODE_ERRORS):
-            known = {}
+        known = folder.load(REPAIR_HISTORY_FILE) or {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:
             problem = "the image is corrupt again, although it was repaired less than a day ago"
             raise StoreError(f"{problem}; replace the disk of this device")
-        checksum.write(path, msgspec.json.encode({**recent, image: now}))
+        folder.save(REPAIR_HISTORY_FILE, {**recent, image: now})
 
     async def _check_registry(self, pull: Pull, now: float) -> None:
         """Raise if no source can deliver the image right now."""

@@ -6,15 +6,14 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import StoreError
 from edge.model import Busy
 from node.containers.probes import Prober
 from node.containers.replica import Container, Replica
+from node.device.state_files import RunFolder, StateFile
 from node.failover import conflicts, downtime
 from node.failover.downtime import DowntimeNotice
 from node.failover.downtime_exchange import DowntimeExchange
@@ -211,15 +210,16 @@ class Coordinator(Struct, kw_only=True):
             busy = replica.workload.busy if replica else None
             if replica and busy and await self._is_busy(container, replica, busy):
                 limits[container.slot] = busy.at_most
-        path = self.failover.settings.run / f"busy-{self.purpose}.json"
+        folder = RunFolder(self.failover.settings.run)
+        file = StateFile(f"busy-{self.purpose}.json", BusyWait, on_damage="ignore")
         wait = BusyWait()
         with suppress(StoreError):
             if not limits:
-                files.remove(path)
+                folder.save(file, None)
                 return ""
-            wait = downtime.decode_state(files.read(path, at_most=1024) or b"", BusyWait)
+            wait = folder.load(file) or wait
             wait = wait.advance(f"{self.purpose} {self.request}", self._now())
-            files.write_without_fsync(str(path), msgspec.json.encode(wait))
+            folder.save(file, wait)
         return rules.busy_blocker(limits, wait.waited)
 
     async def _is_busy(self, container: Container, replica: Replica, busy: Busy) -> bool:

@@ -6,12 +6,9 @@ If its state cannot be saved or is lost, replicas get the newest values after a 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 
-import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
 from edge import secret_rotation as rules
 from edge.errors import StoreError
 from edge.model import ReplicaStatus
@@ -20,13 +17,16 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
 from node.desired import desired_replicas
 from node.desired.agent import Agent
-from node.device import checksum, pinned_secrets
+from node.device import pinned_secrets
+from node.device.state_files import StateFile
 from node.device.store import MAX_STATE_FILE_BYTES
 from node.reconcile.health import ProbeState
 from node.reconcile.planner import PlannerInput, ReconcilePlan
 from node.rollout.secret_rotation import RotationSample, SecretPin, SecretRotation, SecretVersions
 
-STATE_FILE = "secret-pins.json"
+STATE_FILE = StateFile(
+    "secret-pins.json", dict[str, SecretPin], on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+)
 Replicas = tuple[Replica, ...]
 
 
@@ -41,9 +41,7 @@ class SecretRotator(Struct, kw_only=True):
 
     def load(self) -> None:
         """Restore the state from disk."""
-        with suppress(StoreError, *decoding.DECODE_ERRORS):
-            content = checksum.read_and_verify(self._path, at_most=MAX_STATE_FILE_BYTES)
-            self._saved = msgspec.json.decode(content or b"{}", type=dict[str, SecretPin])
+        self._saved = self.agent.device.store.state.load(STATE_FILE) or {}
         self.rotation.pins = dict(self._saved)
         self._announced = dict(self._saved)
 
@@ -108,10 +106,6 @@ class SecretRotator(Struct, kw_only=True):
         newest = self.agent.device.secret_versions()
         return tuple(self.rotation.annotate(each, newest) for each in statuses)
 
-    @property
-    def _path(self) -> Path:
-        return self.agent.device.store.folder / STATE_FILE
-
     def _select_versions(
         self, newest: Replica, containers: Iterable[Container], digests: Mapping[str, str]
     ) -> None:
@@ -134,7 +128,7 @@ class SecretRotator(Struct, kw_only=True):
             # First, so that a full disk cannot keep a value that must be deleted.
             in_use = {item for each in pins.values() for item in each.in_use.items()}
             pinned_secrets.keep_only(device.store, device.identity.device, in_use)
-            checksum.write(self._path, msgspec.json.encode(pins))
+            device.store.state.save(STATE_FILE, pins)
             self._saved = dict(pins)
 
     def _emit_events(self) -> None:

@@ -16,7 +16,7 @@ from node.containers.stored_volumes import StoredVolume, is_image_volume_of_repl
 from node.desired.decide import DataDecision
 from node.failover.loop import FailoverLoop
 from node.failover.models import FailoverInput
-from node.failover.state_store import REPLICATION_FILE
+from node.failover.state_store import REPLICATION_FILE_NAME
 from node.replication import (
     constraints,
     notices,
@@ -96,7 +96,7 @@ class DataCoordinator(Struct, kw_only=True):
             stored = record_files.with_histories(self.loop.store, stored)
         except StoreError as error:
             # The neighbours' notices still keep this device from starting with old data.
-            self.loop.agent.emit_event("damaged", REPLICATION_FILE, str(error))
+            self.loop.agent.emit_event("damaged", REPLICATION_FILE_NAME, str(error))
         self.records = {each.unit.id: each for each in stored}
 
     @property

@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Any
 
 from edge.errors import EdgeError
-from node.failover.state_store import HISTORY_FILE
 from node.replication.coordinator import DataCoordinator
 from node.replication.engine.jobs import (
     POINTS_FOLDER,
@@ -16,6 +15,7 @@ from node.replication.engine.jobs import (
     PointInfo,
     PointsJob,
 )
+from node.replication.record_files import HISTORY_FILE
 
 CHECK_INTERVAL = 60.0
 
@@ -61,7 +61,7 @@ class PointMonitor:
             await self._remove_abandoned_exports()
             if not (points or self._coordinator.records):
                 # While this file exists, the daemon loads replication at its start.
-                self._coordinator.loop.store.write_state_file(HISTORY_FILE, b"")
+                self._coordinator.loop.store.disk.save(HISTORY_FILE, None)
 
     async def _remove_abandoned_exports(self) -> None:
         """Delete what a `promote --from` had staged when the previous daemon ended."""

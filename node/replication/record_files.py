@@ -10,25 +10,28 @@ from collections.abc import Collection
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.errors import StoreError
 from edge.units import MIB
-from node.failover.state_store import HISTORY_FILE, FailoverStore
+from node.device.state_files import StateFile
+from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, FailoverStore
 from node.replication.records import NO_HISTORY, UnitRecord
 
-_DECODER = msgspec.json.Decoder(list[UnitRecord])
+RECORDS_FILE = StateFile(
+    REPLICATION_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=16 * MIB
+)
+HISTORY_FILE = StateFile(HISTORY_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=64 * MIB)
 
 
 def read_records(store: FailoverStore) -> list[UnitRecord]:
     """Return the records without their histories; raise `StoreError` if they are damaged."""
-    return _decode(store.read_replication())
+    return store.disk.load(RECORDS_FILE) or []
 
 
 def with_histories(store: FailoverStore, records: Collection[UnitRecord]) -> list[UnitRecord]:
     """Add the stored histories to records; raise `StoreError` if they are damaged."""
-    full = _decode(store.read_state_file(HISTORY_FILE, at_most=64 * MIB))
-    by_content = {_encode([_without_history(each)]): each for each in full}
-    return [by_content.get(_encode([each]), each) for each in records]
+    full = store.disk.load(HISTORY_FILE) or []
+    by_content = {msgspec.json.encode(_without_history(each)): each for each in full}
+    return [by_content.get(msgspec.json.encode(each), each) for each in records]
 
 
 def write_records(
@@ -36,10 +39,10 @@ def write_records(
 ) -> None:
     """Replace the records durably; raise `StoreError` on failure."""
     replaced = [each for each in old if each not in new]
-    store.write_state_file(HISTORY_FILE, _encode([*replaced, *new]))
+    store.disk.save(HISTORY_FILE, [*replaced, *new] or None)
     plain = [*map(_without_history, new)]
     if not is_stored(store, plain):
-        store.write_replication(_encode(plain))
+        store.disk.save(RECORDS_FILE, plain or None)
 
 
 def is_stored(store: FailoverStore, records: Collection[UnitRecord]) -> bool:
@@ -52,14 +55,3 @@ def is_stored(store: FailoverStore, records: Collection[UnitRecord]) -> bool:
 
 def _without_history(record: UnitRecord) -> UnitRecord:
     return replace(record, history=NO_HISTORY)
-
-
-def _encode(records: list[UnitRecord]) -> bytes:
-    return msgspec.json.encode(records) if records else b""
-
-
-def _decode(content: bytes) -> list[UnitRecord]:
-    try:
-        return _DECODER.decode(content or b"[]")
-    except decoding.DECODE_ERRORS as error:
-        raise StoreError(str(error)) from error

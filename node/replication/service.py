@@ -10,13 +10,12 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Any
 
-import msgspec
 from msgspec.structs import replace
 
-from edge import decoding, files
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
+from node.device.state_files import RunFolder, StateFile
 from node.failover.loop import FailoverLoop
 from node.replication import orders, podman_volumes, standbys
 from node.replication.coordinator import DataCoordinator
@@ -320,23 +319,22 @@ class ReplicationService:
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:
             with suppress(EdgeError):  # then the time in the snapshot counts
-                content = msgspec.json.encode((result.snapshot.position, result.taken_at))
-                files.write_without_fsync(str(self._time_file(unit)), content)
+                current = (result.snapshot.position, result.taken_at)
+                RunFolder(self._run).save(self._time_file(unit), current)
         return OrderResult(
             problem=result.problem, snapshot=result.snapshot, taken_at=result.taken_at
         )
 
-    def _time_file(self, unit: Unit) -> Path:
+    def _time_file(self, unit: Unit) -> StateFile[tuple[Position, float]]:
         """Return the file with the copy's age. It is on a tmpfs, because every sync renews it."""
-        return self._run / f"copy-{unit.key}.json"
+        return StateFile(f"copy-{unit.key}.json", tuple[Position, float], on_damage="ignore")
 
     def _recall_time(self, unit: Unit, snapshot: Snapshot | None) -> float | None:
         """Return when a stored copy was current, in seconds since boot; None if that is unknown."""
         if snapshot is None or snapshot.is_damaged:
             return None
-        with suppress(EdgeError, *decoding.DECODE_ERRORS):
-            content = files.read(self._time_file(unit), at_most=1024) or b""
-            position, taken_at = msgspec.json.decode(content, type=tuple[Position, float])
+        if saved := RunFolder(self._run).load(self._time_file(unit)):
+            position, taken_at = saved
             if position == snapshot.position:
                 return taken_at
         now = self._loop.clock()

@@ -25,7 +25,6 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.documents import Deployment
 from edge.model import Failure
 from edge.names import Counter, Short, SlotName, deployment_of
@@ -335,16 +334,6 @@ def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteri
         deadline=rollout.progress_deadline,
         can_roll_back=can_roll_back,
     )
-
-
-def encode(state: BakeState) -> bytes:
-    """Encode the state of rollout health checks deterministically, for storage on disk."""
-    return msgspec.json.encode(state, order="deterministic")
-
-
-def decode_bake_state(content: bytes) -> BakeState:
-    """Decode the stored state of rollout health checks; raise `WireError` if it is damaged."""
-    return decoding.decode(content, BakeState, "cannot read the state of the rollout health checks")
 
 
 def _failure_reason(

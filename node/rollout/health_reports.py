@@ -8,12 +8,9 @@ final: replaying that device's older report does not undo it.
 """
 
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 
-import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
 from edge.documents import Deployment, Report
 from edge.trust import evidence
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
@@ -21,6 +18,7 @@ from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
 MAX_TRACKED_DEPLOYMENTS = 64
 MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
 """The most devices whose health report is kept per revision: four batches from the hub."""
+SavedResults = list[tuple[str, int, list[Seen]]]
 
 
 class PeerHealthReports(Struct):
@@ -28,16 +26,12 @@ class PeerHealthReports(Struct):
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
-    def encode(self) -> bytes:
-        """Return the results for `restore`; empty if there are none."""
-        rows = [(*key, tuple(each.values())) for key, each in sorted(self.results.items())]
-        return msgspec.json.encode(rows) if rows else b""
+    def to_rows(self) -> SavedResults:
+        """Return the results for `restore`."""
+        return [(*key, list(each.values())) for key, each in sorted(self.results.items())]
 
-    def restore(self, content: bytes) -> None:
-        """Load saved results. Unreadable ones are dropped; the hub sends those still needed."""
-        with suppress(*decoding.DECODE_ERRORS):
-            rows = msgspec.json.decode(content, type=list[tuple[str, int, list[Seen]]])
-            self.results = {(name, n): {e.node: e for e in seen} for name, n, seen in rows}
+    def restore(self, rows: SavedResults) -> None:
+        self.results = {(name, n): {e.node: e for e in seen} for name, n, seen in rows}
 
     def add_reports(
         self,

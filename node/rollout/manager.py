@@ -8,30 +8,54 @@ once more after a restart.
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
-import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import sealed_text, trust
 from edge.documents import Assignment, Deployment
-from edge.errors import EdgeError, StoreError, WireError
+from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of
 from edge.rollout.shapes import Window
 from edge.trust import Ledger
 from node.device.device import Device
-from node.rollout import bake_time, blue_green, failures, revision_rules, rollback
-from node.rollout.bake_time import BakeCriteria, BakeResults, BakeTracker, HealthSample
+from node.device.state_files import StateFile
+from node.device.store import MAX_STATE_FILE_BYTES
+from node.rollout import blue_green, failures, revision_rules, rollback
+from node.rollout.bake_time import BakeCriteria, BakeResults, BakeState, BakeTracker, HealthSample
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
-from node.rollout.health_reports import PeerHealthReports
+from node.rollout.health_reports import PeerHealthReports, SavedResults
 from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
 from node.rollout.rollback import RollbackPolicy
 
 EmitEvent = Callable[[str, str, str], None]
 """Records an event: kind, subject, text."""
+
+
+class OfflineState(Struct, frozen=True, kw_only=True):
+    """The part of an offline rollout that must survive a power cut, as no hub sends it again."""
+
+    removed: tuple[ReplicaPlace, ...] = ()
+    """Replicas that ran here and that the newest revision no longer has."""
+
+
+BAKE_FILE = StateFile(
+    "trials.json",
+    BakeState,
+    on_damage="set-aside",
+    max_bytes=MAX_STATE_FILE_BYTES,
+    order="deterministic",
+)
+OFFLINE_FILE = StateFile(
+    "offline-rollout.json", OfflineState, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+)
+PEER_HEALTH_FILE = StateFile(
+    "peer-health.json", SavedResults, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+)
+"""If this file is damaged, the hub sends the results that are still needed."""
 
 
 class RolloutManager(Struct, kw_only=True):
@@ -46,25 +70,17 @@ class RolloutManager(Struct, kw_only=True):
     """Whether the neighbours' reports are still to be fetched; cleared by `node.bundles`."""
     targets: tuple[ReplicaPlace, ...] = ()
     """The replicas at the revisions that they will run once every wave is open."""
-    _saved: bytes = b""
-    _saved_offline: bytes = b""
-    _saved_peer_health: bytes = b""
     _removed: tuple[ReplicaPlace, ...] = ()
 
     def load(self) -> None:
         """Load the state of rollout health checks from disk, and count this daemon start."""
-        self._saved = self.device.store.read_rollout_health_state()
-        try:
-            if self._saved:
-                self.bake.state = bake_time.decode_bake_state(self._saved)
-        except WireError:
-            self.device.store.discard_rollout_health_state()
+        folder = self.device.store.state
+        self.bake.state = folder.load(BAKE_FILE) or BakeState()
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
-        self._saved_peer_health = self.device.store.read_peer_health()
-        self.proofs.restore(self._saved_peer_health)
-        if self.is_ahead:
-            self._load_offline_state()
+        self.proofs.restore(folder.load(PEER_HEALTH_FILE) or [])
+        if self.is_ahead and (saved := folder.load(OFFLINE_FILE)):
+            self._removed = saved.removed
 
     @property
     def is_ahead(self) -> bool:
@@ -85,25 +101,17 @@ class RolloutManager(Struct, kw_only=True):
         assignment = offline.with_takeovers(assignment, current, rules)
         self.targets = assignment.replicas
         self._removed = offline.removed_replicas((*self._removed, *current.values()), rules)
-        content = msgspec.json.encode(offline.OfflineState(removed=self._removed))
-        if content != self._saved_offline:
-            with suppress(StoreError):  # a full disk must not prevent a rollback
-                self.device.store.write_offline_rollout_state(content)
-                self._saved_offline = content
+        with suppress(StoreError):  # a full disk must not prevent a rollback
+            self.device.store.state.save_if_changed(
+                OFFLINE_FILE, OfflineState(removed=self._removed)
+            )
         return offline.current_assignment(assignment, current, self._removed, rules)
-
-    def _load_offline_state(self) -> None:
-        from node.rollout import offline
-
-        self._saved_offline = self.device.store.read_offline_rollout_state()
-        self._removed = offline.decode_state(self._saved_offline).removed
 
     def save_peer_health(self) -> None:
         """Save the other devices' results if there are new ones."""
-        if (content := self.proofs.encode()) not in {b"", self._saved_peer_health}:
+        if results := self.proofs.to_rows():
             with suppress(StoreError):  # a full disk must not prevent a rollback
-                self.device.store.write_peer_health(content)
-                self._saved_peer_health = content
+                self.device.store.state.save_if_changed(PEER_HEALTH_FILE, results)
 
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
@@ -290,10 +298,9 @@ class RolloutManager(Struct, kw_only=True):
         return heads
 
     def _save(self) -> None:
-        content = bake_time.encode(self.bake.state)
-        if content != self._saved and (self._saved or self.bake.state != bake_time.BakeState()):
-            self.device.store.write_rollout_health_state(content)
-            self._saved = content
+        folder = self.device.store.state
+        if self.bake.state != BakeState() or folder.exists(BAKE_FILE.name):
+            folder.save_if_changed(BAKE_FILE, self.bake.state)
 
     def _try_to_save(self) -> None:
         try:

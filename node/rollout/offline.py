@@ -16,26 +16,12 @@ imports this module.
 
 from collections.abc import Iterable
 
-from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
 from node.rollout import limits, revision_rules
 from node.rollout.limits import AssignedReplicas, PlacementRules
-
-
-class OfflineState(Struct, frozen=True, kw_only=True):
-    """What must survive a power cut, because no hub will send it again."""
-
-    removed: tuple[ReplicaPlace, ...] = ()
-    """Replicas that ran here and that the newest revision no longer has."""
-
-
-def decode_state(content: bytes) -> OfflineState:
-    """Decode the saved state; an unreadable one is empty."""
-    return decoding.try_decode(content, OfflineState) or OfflineState()
 
 
 def removed_replicas(

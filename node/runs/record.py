@@ -8,7 +8,6 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from edge import decoding
 from edge.names import Counter, Seconds, Short, Text
 
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
@@ -84,13 +83,3 @@ class JobRecord(
         """Return the record with this run added, replacing any of the same name."""
         others = [each for each in self.runs if each.name != run.name]
         return msgspec.structs.replace(self, runs=(*others, run)[-MAX_RUNS_KEPT:])
-
-
-def encode_job_record(record: JobRecord) -> bytes:
-    """Encode a job record deterministically."""
-    return msgspec.json.encode(record, order="deterministic")
-
-
-def decode_job_record(content: bytes) -> JobRecord:
-    """Decode a job record; raise `WireError` if it is damaged."""
-    return decoding.decode(content, JobRecord, "cannot read the runs of a job")

@@ -15,14 +15,14 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import files
-from edge.errors import ConfigError, RuntimeFailure, StoreError, WireError
+from edge.errors import ConfigError, RuntimeFailure, StoreError
 from edge.events.details import DeviceEventFields
 from edge.names import Slot, deployment_of
 from edge.runs import dependencies
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
-from node.device import checksum
-from node.runs import clock, record, state_machine, voter_notes
+from node.device.state_files import StateFile, StateFolder
+from node.runs import clock, state_machine, voter_notes
 from node.runs.inbox import FunctionInbox
 from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
@@ -464,20 +464,32 @@ class JobScheduler(Struct, kw_only=True):
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
         try:
-            content = checksum.read_and_verify(path, at_most=MAX_JOB_RECORD_BYTES)
-            return record.decode_job_record(content) if content else JobRecord()
-        except (StoreError, WireError) as error:
+            return self._state_folder().load(_record_file(slot)) or JobRecord()
+        except StoreError as error:
             self.emit_event("damaged", slot, f"{error}; the job's run history is lost")
             with suppress(OSError):  # otherwise it is reported again
                 path.replace(path.with_name(f"{path.name}{DAMAGED_FILE_SUFFIX}"))
             return JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        checksum.write(self._path(slot), record.encode_job_record(changed))
+        self._state_folder().save(_record_file(slot), changed)
         self._records[slot] = changed
+
+    def _state_folder(self) -> StateFolder:
+        return StateFolder(self.folder)
 
     def _path(self, slot: Slot) -> Path:
         return self.folder / _file(slot)
+
+
+def _record_file(slot: Slot) -> StateFile[JobRecord]:
+    return StateFile(
+        _file(slot),
+        JobRecord,
+        on_damage="raise",
+        max_bytes=MAX_JOB_RECORD_BYTES,
+        order="deterministic",
+    )
 
 
 def _file(slot: Slot) -> str:

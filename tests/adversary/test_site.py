@@ -13,6 +13,7 @@ import pytest
 from edge import envelope
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
+from node.device.state_files import RunFolder
 from node.failover.loop import FailoverLoop
 from node.failover.state_store import FailoverStore
 from node.lease.guard import LeaseGuard
@@ -49,7 +50,7 @@ class Victim:
             agent=self.agent,
             mesh=FakeMesh(),
             leases=LeaseGuard(run),
-            store=FailoverStore(self.agent.device.store.folder, run),
+            store=FailoverStore(self.agent.device.store.state, RunFolder(run)),
             port=8445,
             clock=self.clock,
             on_desired_change=lambda: None,

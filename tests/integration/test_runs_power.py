@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
+import msgspec
 import pytest
 
 from edge.model import Run
@@ -175,7 +176,7 @@ def read_all(disk: Path) -> int:
             disk / f"web+{name}.1", at_most=record.MAX_JOB_RECORD_BYTES
         )
         assert content or not (disk / f"web+{name}.1").exists()
-        if content and (runs := record.decode_job_record(content).runs):
+        if content and (runs := msgspec.json.decode(content, type=record.JobRecord).runs):
             last[name] = runs[-1]
     assert not list(disk.glob("*.damaged"))
     needed = {each for before in STEPS.values() for each in before}

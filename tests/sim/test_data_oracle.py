@@ -9,6 +9,7 @@ from edge.sim.device.volumes import SimCopy
 from edge.sim.results import runner
 from edge.sim.scenario import generators
 from edge.sim.scenario.faults import SimFault
+from node.device.state_files import StateFile
 from tests.sim.data_helpers import copy_on, database, fault, rows_on, run_site, running
 
 
@@ -83,12 +84,12 @@ def test_restored_disk_has_the_old_rows_and_the_same_volume_identity():
 def test_run_files_survive_a_daemon_restart_but_no_boot():
     simulation = run_site(database(), fault("crash", "n1@2s-3s"), until=1.5)
     node = simulation.nodes["n1"]
-    node.daemon.site.store.write_run_file("marker", b"1")
+    node.daemon.site.store.run.save(StateFile("marker", int, on_damage="raise"), 1)
     simulation.run(3.5)
-    assert node.daemon.site.store.read_run_file("marker", at_most=1) == b"1"
+    assert node.daemon.site.store.run.exists("marker")
     node.cut_power()
     node.boot()
-    assert node.daemon.site.store.read_run_file("marker", at_most=1) == b""
+    assert not node.daemon.site.store.run.exists("marker")
 
 
 @pytest.mark.long

@@ -14,8 +14,8 @@ from edge import topics
 from edge.names import FleetName
 from edge.sim import fleet
 from edge.sim.device.context import DaemonContext
-from edge.sim.device.disk import FAKE_PATH, SimJournal
-from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLeaseFiles
+from edge.sim.device.disk import FAKE_PATH, SimFolder, SimJournal
+from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
 from edge.sim.device.jobs import SimJobRunStore
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.reconciler import SimReconciler
@@ -27,6 +27,7 @@ from node.device.device import Device
 from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
 from node.failover.loop import FailoverLoop
+from node.failover.state_store import FailoverStore
 from node.replication import activation
 from node.replication.coordinator import DataCoordinator
 from node.uplink.neighbours.exchange import DocumentSync
@@ -298,7 +299,9 @@ class SimDaemon:
             agent=self.agent,
             mesh=self.mesh,
             leases=SimLeaseFiles(context.ram, context.containers, context.booted_at),
-            store=SimFailoverStore(context.disk, context.ram),
+            store=FailoverStore(
+                context.disk.state, SimFolder(context.ram.files.get, context.ram.files.__setitem__)
+            ),
             port=fleet.MESH_PORT,
             clock=lambda: self.now,
             on_desired_change=lambda: None,

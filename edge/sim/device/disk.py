@@ -18,13 +18,13 @@ from edge.documents import Deployment, Document, Tombstone, Trust, kinds
 from edge.errors import StoreError
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device.journal import MAX_EVENTS, Event, Journal
+from node.device.state_files import StateFolder
 from node.device.store import (
-    OFFLINE_ROLLOUT_FILE,
-    PEER_HEALTH_FILE,
     StateStore,
     obsolete_secrets,
     revisions_to_keep,
 )
+from node.failover.state_store import STATE_FILE
 
 FAKE_PATH = Path("/simulated")
 
@@ -37,11 +37,35 @@ class DiskContent:
     """The signed documents on the disk, both parsed and as raw bytes, by file name."""
     heads: dict[str, Head] = field(default_factory=dict)
     floor: float = 0.0
-    places: tuple[model.ReplicaPlace, ...] = ()
-    trials: bytes = b""
     boots: int = 0
     files: dict[str, bytes] = field(default_factory=dict)
     """The content of all other files that have been synced to the disk, by name."""
+
+
+class SimFolder(StateFolder):
+    """A state folder in memory, in which an empty file counts as missing."""
+
+    def __init__(
+        self, read: Callable[[str], bytes | None], write: Callable[[str, bytes], None]
+    ) -> None:
+        super().__init__(FAKE_PATH)
+        self._read_file = read
+        self._write_file = write
+
+    def exists(self, name: str) -> bool:
+        return bool(self._read_file(name))
+
+    def set_aside(self, path: Path) -> None:
+        self.damaged.append(path.name)
+
+    def _read(self, name: str, max_bytes: int) -> bytes:
+        return (self._read_file(name) or b"")[:max_bytes]
+
+    def _write(self, name: str, content: bytes) -> None:
+        self._write_file(name, content)
+
+    def _remove(self, name: str) -> None:
+        self._write_file(name, b"")
 
 
 class SimDisk(StateStore):
@@ -49,6 +73,7 @@ class SimDisk(StateStore):
 
     def __init__(self, rng: Random) -> None:
         super().__init__(FAKE_PATH)
+        self.state = SimFolder(self.read_file, self._write_state_file)
         self.rng = rng
         self.content = DiskContent()
         self.is_full = False
@@ -97,7 +122,7 @@ class SimDisk(StateStore):
 
     def load(self, ledger: Ledger) -> None:
         """Verify all stored documents, and add the valid ones to the device's in-memory state."""
-        self.damaged = []
+        self.state = SimFolder(self.read_file, self._write_state_file)
         self.repaired = []
         self.missing = set()
         self.new_secrets = set()
@@ -163,38 +188,6 @@ class SimDisk(StateStore):
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
-    def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
-        """Return the replicas that this device last ran."""
-        return self.content.places
-
-    def write_assigned_replicas(self, places: Iterable[model.ReplicaPlace]) -> None:
-        """Store which replicas this device runs."""
-        current = tuple(places)
-        if current != self.content.places:
-            self._require_space()
-            self.content.places = current
-
-    def read_rollout_health_state(self) -> bytes:
-        """Return the stored progress of the health checks of new revisions."""
-        return self.content.trials
-
-    def write_rollout_health_state(self, content: bytes) -> None:
-        """Store the progress of the health checks of new revisions (their bake time)."""
-        self._require_space()
-        self.content.trials = content
-
-    def read_offline_rollout_state(self) -> bytes:
-        return self.content.files.get(OFFLINE_ROLLOUT_FILE, b"")
-
-    def write_offline_rollout_state(self, content: bytes) -> None:
-        self.write_synced(OFFLINE_ROLLOUT_FILE, content)
-
-    def read_peer_health(self) -> bytes:
-        return self.content.files.get(PEER_HEALTH_FILE, b"")
-
-    def write_peer_health(self, content: bytes) -> None:
-        self.write_synced(PEER_HEALTH_FILE, content)
-
     def has_free_space(self) -> bool:
         """Return whether the disk has free space."""
         return not self.is_full
@@ -204,6 +197,12 @@ class SimDisk(StateStore):
         self._require_space()
         self.content.boots = max(self.content.boots, behind) + 1
         return self.content.boots
+
+    def _write_state_file(self, name: str, content: bytes) -> None:
+        if name == STATE_FILE.name:  # a power cut may interrupt the failover step
+            self.write_unsynced(name, content)
+        else:
+            self.write_synced(name, content)
 
     def _require_space(self) -> None:
         if self.is_full:

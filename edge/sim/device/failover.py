@@ -6,13 +6,11 @@ from pathlib import Path
 
 from edge.errors import RuntimeFailure
 from edge.names import Slot
-from edge.sim.device.disk import FAKE_PATH, SimDisk
+from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
 from node.failover.models import LocalReplicaState
-from node.failover.state_store import STATE_FILE, FailoverStore
 from node.lease.guard import LeaseFileContent, LeaseGuard
-from node.lease.protocol import LeaseVote
 
 
 @dataclass(slots=True, kw_only=True)
@@ -20,7 +18,6 @@ class SimTmpfs:
     """A simulated tmpfs: state that survives a daemon restart but not a reboot."""
 
     leases: dict[Slot, LeaseFileContent] = field(default_factory=dict)
-    promises: dict[str, LeaseVote] | None = None
     files: dict[str, bytes] = field(default_factory=dict)
 
 
@@ -61,43 +58,6 @@ class SimLeaseFiles(LeaseGuard):
 
     def ensure_running(self, now: float) -> None:
         """Do nothing, because a simulated device starts its lease watchdog at boot."""
-
-
-class SimFailoverStore(FailoverStore):
-    """Failover state, stored on the simulated disk and in the simulated tmpfs."""
-
-    def __init__(self, disk: SimDisk, ram: SimTmpfs) -> None:
-        super().__init__(FAKE_PATH, FAKE_PATH)
-        self._simulated = disk
-        self._ram = ram
-
-    def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
-        """Return the leases that this device has granted as a quorum member since boot."""
-        return self._ram.promises
-
-    def has_state_file(self, name: str) -> bool:
-        return bool(self._simulated.read_file(name))
-
-    def read_state_file(self, name: str, *, at_most: int) -> bytes:
-        return self._simulated.read_file(name)[:at_most]
-
-    def write_state_file(self, name: str, content: bytes) -> None:
-        self._simulated.write_synced(name, content)
-
-    def read_run_file(self, name: str, *, at_most: int) -> bytes:
-        return self._ram.files.get(name, b"")[:at_most]
-
-    def write_run_file(self, name: str, content: bytes) -> None:
-        self._ram.files[name] = content
-
-    def _load(self) -> bytes | None:
-        return self._simulated.read_file(STATE_FILE)
-
-    def _store(self, content: bytes) -> None:
-        self._simulated.write_unsynced(STATE_FILE, content)
-
-    def _store_promises(self, promises: Mapping[str, LeaseVote]) -> None:
-        self._ram.promises = dict(promises)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -2,12 +2,9 @@
 
 from edge.names import Slot
 from edge.sim.device.disk import SimDisk
-from node.runs import record
-from node.runs.record import JobRecord
+from node.device.state_files import StateFolder
 from node.runs.scheduler import JobScheduler
 from node.runs.state_machine import JobObservation
-
-JOB_RUNS_DIR = "runs/"
 
 
 class SimJobRunStore(JobScheduler, kw_only=True):
@@ -33,10 +30,5 @@ class SimJobRunStore(JobScheduler, kw_only=True):
     def _sweep(self, deployment: str) -> None:
         """Do nothing: there is no job output to remove."""
 
-    def _read(self, slot: Slot) -> JobRecord:
-        content = self.disk.read_file(f"{JOB_RUNS_DIR}{slot}")
-        return record.decode_job_record(content) if content else JobRecord()
-
-    def _write(self, slot: Slot, changed: JobRecord) -> None:
-        self.disk.write_synced(f"{JOB_RUNS_DIR}{slot}", record.encode_job_record(changed))
-        self._records[slot] = changed
+    def _state_folder(self) -> StateFolder:
+        return self.disk.state

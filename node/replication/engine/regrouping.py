@@ -8,14 +8,12 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding, files
+from edge import files
 from edge.errors import StoreError
-from edge.units import MIB
-from node.device import checksum
+from node.device.state_files import StateFile, StateFolder
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import RegroupJob
 from node.replication.engine.points.folder import PointFolder
@@ -50,7 +48,7 @@ def regroup(job: RegroupJob, source: CopyStore, target: CopyStore, points: Point
     path = source.regroup_plans / target.folder.name
     if plan := _make_plan(job, source, target):
         target.delete()
-        checksum.write(path, msgspec.json.encode(plan))
+        StateFolder(path.parent).save(_plan_file(path), plan)
         source.set_snapshot(None)
     plan = plan or _read_plan(path)
     if source.snapshot is None and target.snapshot is None:
@@ -111,11 +109,13 @@ def _plan_copy(source: CopyStore, unit: Unit, volumes: tuple[VolumeSpec, ...]) -
     return PlannedCopy(snapshot, source.tree_checksum({each.name.encode() for each in volumes}))
 
 
+def _plan_file(path: Path) -> StateFile[RegroupPlan]:
+    """If the plan is damaged, both copies count as incomplete."""
+    return StateFile(path.name, RegroupPlan, on_damage="ignore")
+
+
 def _read_plan(path: Path) -> RegroupPlan | None:
-    with suppress(StoreError, *decoding.DECODE_ERRORS):  # without it, both copies are incomplete
-        if content := checksum.read_and_verify(path, at_most=MIB):
-            return msgspec.json.decode(content, type=RegroupPlan)
-    return None
+    return StateFolder(path.parent).load(_plan_file(path))
 
 
 def _move_volumes(

@@ -30,7 +30,7 @@ def test_damaged_file_counts_as_empty(tmp_path):
 
 def test_full_cache_drops_the_oldest_entry(tmp_path):
     full = {f"sha256:{number:064x}": image_id() for number in range(MAX_CACHED_IDS)}
-    checksum.write(tmp_path / IMAGE_IDS_FILE, msgspec.json.encode(full))
+    checksum.write(tmp_path / IMAGE_IDS_FILE.name, msgspec.json.encode(full))
     ImageIdCache(tmp_path).add(f"sha256:{MAX_CACHED_IDS:064x}", image_id())
     cache = ImageIdCache(tmp_path)
     assert cache.resolve(f"sha256:{0:064x}") != image_id()

@@ -75,7 +75,7 @@ def test_a_removed_volume_is_noticed(tmp_path):
 
 
 def test_a_damaged_file_only_loses_the_last_user(tmp_path):
-    (tmp_path / volume_inventory.VOLUME_USAGE_FILE).write_text("{")
+    (tmp_path / volume_inventory.VOLUME_USAGE_FILE.name).write_text("{")
     (status,) = read(Podman(DATA).inventory(tmp_path))
     assert (status.volume, status.slot) == ("data", "")
 

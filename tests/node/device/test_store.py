@@ -248,20 +248,6 @@ def test_damaged_assigned_slots_are_moved_aside(tmp_path):
     assert store.damaged == ["share.json"]
 
 
-def test_bake_state_survives_a_restart(tmp_path):
-    store = StateStore(tmp_path)
-    assert store.read_rollout_health_state() == b""
-    store.write_rollout_health_state(b"{}")
-    assert StateStore(tmp_path).read_rollout_health_state() == b"{}"
-
-
-def test_damaged_bake_state_is_moved_aside(tmp_path):
-    store = StateStore(tmp_path)
-    (tmp_path / "trials.json").write_bytes(b"{}")
-    assert store.read_rollout_health_state() == b""
-    assert store.damaged == ["trials.json"]
-
-
 def test_prune_keeps_the_rollback_target(tmp_path):
     """Also while the newest revision is damaged, so that its target is unknown."""
     revisions = [a.deployment(), a.deployment(version=2)]

@@ -14,6 +14,7 @@ from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberList
 from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.device.state_files import RunFolder
 from node.failover import claims
 from node.failover.loop import FailoverLoop
 from node.failover.owners import ReplicaOwner
@@ -72,7 +73,7 @@ def start(folder: Path, tmp_path: Path) -> Start:
             agent=device,
             mesh=FakeMesh(),
             leases=LeaseGuard(run),
-            store=FailoverStore(device.device.store.folder, run),
+            store=FailoverStore(device.device.store.state, RunFolder(run)),
             port=8445,
             clock=lambda: clock[0],
             on_desired_change=lambda: None,
@@ -160,7 +161,7 @@ def test_owners_are_saved_and_survive_a_restart(start: Start) -> None:
     site.mesh.view = MeshView(at=100.0, peers={N2.id: peer})
     site.step()
     assert not site.agent.replicas()
-    assert (site.agent.device.store.folder / STATE_FILE).exists()
+    assert (site.agent.device.store.folder / STATE_FILE.name).exists()
     again = start()
     assert again.failover.ownership.owner_device_id(SLOT) == N2.id
     assert again.failover.ownership.current_term(SLOT) == 4
@@ -198,7 +199,7 @@ def test_damaged_state_file_emits_an_event_and_is_reset(start: Start) -> None:
     site = start()
     give(site)
     site.step()
-    path = site.agent.device.store.folder / STATE_FILE
+    path = site.agent.device.store.folder / STATE_FILE.name
     path.write_bytes(b"{" + path.read_bytes())
     again = start()
     assert not again.failover.ownership.owners

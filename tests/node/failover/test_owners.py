@@ -1,13 +1,10 @@
 """The ownership table: the highest term wins, and terms never decrease."""
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.errors import WireError
 from edge.names import Slot
-from node.failover import owners
-from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
+from node.failover.owners import OwnershipTable, ReplicaOwner
 
 SLOT = Slot("web/web.1")
 
@@ -53,15 +50,6 @@ def test_forgets_slots_without_a_deployment() -> None:
     table.prune_removed_replicas(())
     assert not table.owners
     assert not table.since
-
-
-def test_saved_state_round_trips_and_rejects_damage() -> None:
-    saved = SavedFailoverState(owners={SLOT: ReplicaOwner(device="d-a", term=1)}, longest=8.0)
-    assert owners.decode(owners.encode(saved)) == saved
-    with pytest.raises(WireError, match="cannot read the failover state"):
-        owners.decode(b'{"owners": 3}')
-    with pytest.raises(WireError, match="larger than"):
-        owners.decode(b" " * (owners.MAX_STATE_BYTES + 1))
 
 
 def test_a_copy_has_every_field_and_shares_nothing():

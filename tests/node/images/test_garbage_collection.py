@@ -68,14 +68,14 @@ def test_image_that_arrived_despite_a_failed_pull_stays_recorded(folder: Path) -
 
 def test_full_disk_does_not_block_the_pull(folder: Path) -> None:
     collector = new_collector(folder)
-    (folder / PULLED_IMAGES_FILE).mkdir()
+    (folder / PULLED_IMAGES_FILE.name).mkdir()
     asyncio.run(collector.record_pull(PULL))
     assert collector.pulled.images == {}
     assert event_texts(collector, "failed")
 
 
 def test_damaged_record_emits_an_event(folder: Path) -> None:
-    (folder / PULLED_IMAGES_FILE).write_bytes(b"{}")
+    (folder / PULLED_IMAGES_FILE.name).write_bytes(b"{}")
     assert "will not be garbage-collected" in event_texts(new_collector(folder), "damaged")[0]
 
 

@@ -38,10 +38,10 @@ def test_record_survives_a_restart(tmp_path: Path) -> None:
 def test_unchanged_record_is_not_rewritten(tmp_path: Path) -> None:
     pulled = loaded(tmp_path)
     pulled.add(FIRST, WEB)
-    (tmp_path / PULLED_IMAGES_FILE).unlink()
+    (tmp_path / PULLED_IMAGES_FILE.name).unlink()
     pulled.add(FIRST, WEB)
     pulled.forget_image(image_id(2))
-    assert not (tmp_path / PULLED_IMAGES_FILE).exists()
+    assert not (tmp_path / PULLED_IMAGES_FILE.name).exists()
 
 
 def test_record_is_bounded(tmp_path: Path) -> None:
@@ -56,7 +56,7 @@ def test_record_is_bounded(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("content", [b"[]", b"{", b'{"sha256:1": []}', b"\xff"])
 def test_invalid_file_raises_and_records_nothing(tmp_path: Path, content: bytes) -> None:
-    checksum.write(tmp_path / PULLED_IMAGES_FILE, content)
+    checksum.write(tmp_path / PULLED_IMAGES_FILE.name, content)
     pulled = PulledImages(tmp_path)
     with pytest.raises(StoreError, match=r"images\.json"):
         pulled.load()
@@ -67,7 +67,7 @@ def test_invalid_file_raises_and_records_nothing(tmp_path: Path, content: bytes)
 
 def test_flipped_bit_is_detected(tmp_path: Path) -> None:
     loaded(tmp_path).add(FIRST, WEB)
-    path = tmp_path / PULLED_IMAGES_FILE
+    path = tmp_path / PULLED_IMAGES_FILE.name
     path.write_bytes(path.read_bytes().replace(b"a", b"b", 1))
     with pytest.raises(StoreError, match="damaged"):
         PulledImages(tmp_path).load()
@@ -76,8 +76,8 @@ def test_flipped_bit_is_detected(tmp_path: Path) -> None:
 def test_failed_write_changes_nothing(tmp_path: Path) -> None:
     pulled = loaded(tmp_path)
     pulled.add(FIRST, WEB)
-    (tmp_path / PULLED_IMAGES_FILE).unlink()
-    (tmp_path / PULLED_IMAGES_FILE).mkdir()  # a rename over it fails
+    (tmp_path / PULLED_IMAGES_FILE.name).unlink()
+    (tmp_path / PULLED_IMAGES_FILE.name).mkdir()  # a rename over it fails
     with pytest.raises(StoreError):
         pulled.add(image_id(2), WEB)
     with pytest.raises(StoreError):

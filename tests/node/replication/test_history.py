@@ -1,16 +1,17 @@
 """Lineages across restarts, the records' two files, and the size of the gossip."""
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
 from edge.errors import StoreError
 from netmesh.wire import GOSSIP_BODY_MAX
+from node.device.state_files import RunFolder, StateFolder
 from node.failover.state_store import FailoverStore
 from node.replication import notices, record_files
 from node.replication.lineage import EPOCH_LIMIT, MAX_ANCESTORS, Lineage, Position
 from node.replication.models import Unit
 from node.replication.notices import Notice, NoticeDetails
+from node.replication.record_files import RECORDS_FILE
 from node.replication.records import History, UnitRecord
 from node.replication.restore_points import RestorePoint, by_priority
 
@@ -41,7 +42,7 @@ def test_epoch_of_an_absent_standby_outlasts_any_number_of_restarts():
 
 @pytest.fixture
 def store(tmp_path):
-    store = FailoverStore(tmp_path, tmp_path)
+    store = FailoverStore(StateFolder(tmp_path), RunFolder(tmp_path))
     record_files.write_records(store, [], [RECORD])
     return store
 
@@ -52,20 +53,24 @@ def read(store):
 
 def test_history_is_stored_outside_the_file_of_the_previous_release(store):
     assert read(store) == [RECORD]
-    assert "history" not in msgspec.json.decode(store.read_replication())[0]
+    assert b"history" not in (store.disk.path / RECORDS_FILE.name).read_bytes()
 
 
 def test_history_does_not_count_after_the_previous_release_changed_the_record(store):
     changed = replace(RECORD, sync=99, history=History())
-    store.write_replication(msgspec.json.encode([changed]))
+    store.disk.save(RECORDS_FILE, [changed])
     assert read(store) == [changed]
 
 
 def test_old_record_stays_whole_if_only_one_file_is_written(store, monkeypatch):
-    def fail(_content):
-        raise StoreError("the disk is full")
+    save = store.disk.save
 
-    monkeypatch.setattr(store, "write_replication", fail)
+    def fail(file, value):
+        if file is RECORDS_FILE:
+            raise StoreError("the disk is full")
+        save(file, value)
+
+    monkeypatch.setattr(store.disk, "save", fail)
     with pytest.raises(StoreError):
         record_files.write_records(store, [RECORD], [UnitRecord(unit=UNIT, role="demoting")])
     assert read(store) == [RECORD]

@@ -2,15 +2,16 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from edge.errors import WireError
 from node.rollout import bake_time
 from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker, HealthSample
 from node.rollout.failures import MAX_FAILURES_WITH_LOGS, FailureLog
+from node.rollout.manager import BAKE_FILE
 from tests.support import builders as a
 
 SLOT = "web/web.1"
@@ -43,7 +44,9 @@ def failed(criteria: BakeCriteria = CRITERIA, **changes: Any) -> BakeTracker:
 
 def restarted(tracker: BakeTracker, criteria: BakeCriteria = CRITERIA) -> BakeTracker:
     """Return the tracker that a restarted daemon loads from disk."""
-    built = BakeTracker(state=bake_time.decode_bake_state(bake_time.encode(tracker.state)))
+    built = BakeTracker(
+        state=msgspec.json.decode(BAKE_FILE.encode(tracker.state), type=BAKE_FILE.shape)
+    )
     built.record_daemon_restart(a.NOW)
     built.set_watched_replicas({SLOT: criteria}, {"web": 2})
     return built
@@ -250,11 +253,6 @@ def test_only_the_newest_failures_keep_their_logs():
     assert logged == sorted(list(criteria)[-MAX_FAILURES_WITH_LOGS:])
 
 
-def test_damaged_state_raises_a_wire_error():
-    with pytest.raises(WireError, match="rollout health checks"):
-        bake_time.decode_bake_state(b'{"watched": 1}')
-
-
 def test_deployment_without_a_rollout_has_no_bake_time():
     assert bake_time.bake_criteria(a.deployment(), can_roll_back=True) is NO_BAKE_TIME
     tracker = baking(NO_BAKE_TIME)
@@ -323,4 +321,7 @@ def test_state_round_trips(steps):
         result = tracker.evaluate([sample] if sample else [], now)
         for slot, reason in result.failing.items():
             tracker.mark_failed(slot, reason, a.NOW)
-        assert bake_time.decode_bake_state(bake_time.encode(tracker.state)) == tracker.state
+        assert (
+            msgspec.json.decode(BAKE_FILE.encode(tracker.state), type=BAKE_FILE.shape)
+            == tracker.state
+        )

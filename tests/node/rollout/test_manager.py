@@ -248,15 +248,15 @@ def test_no_update_if_the_bake_state_cannot_be_saved(folder):
     node = agent(folder)
     node.receive(envelope.bundle([a.signed(OLD), assigned(node, a.place(SLOT))]))
 
-    def full(content: bytes) -> None:
-        raise StoreError(f"cannot write {len(content)} bytes: no space left")
+    def full(file, _value):
+        raise StoreError(f"cannot write {file.name}: no space left")
 
-    node.device.store.write_rollout_health_state = full
+    node.device.store.state.save_if_changed = full
     second = [a.signed(newest()), assigned(node, a.place(SLOT, 2), seq=2)]
     node.receive(envelope.bundle(second))
     assert versions(node) == [1]
     assert not node.rollouts.bake.state.watched
-    del node.device.store.write_rollout_health_state
+    del node.device.store.state.save_if_changed
     assert node.retry_after_store_error()
     assert versions(node) == [2]
 

@@ -51,7 +51,3 @@ def test_crash_loop_after_the_bake_time_is_not_a_failed_rollout():
     crashing = replace(passed, failures=(Failure(slot=APP.slot, deployment="web", version=2),))
     assert progress.without_crash_loops(crashing) == passed
     assert progress.results_digest(crashing) == progress.results_digest(passed)
-
-
-def test_damaged_state_is_empty():
-    assert offline.decode_state(b"{") == offline.OfflineState()

@@ -1,18 +1,16 @@
 """The stored run history of a job."""
 
-import pytest
+import msgspec
 
-from edge.errors import WireError
-from node.runs import record
+from edge import decoding
 from node.runs.record import MAX_RUNS_KEPT, JobRecord, JobRun
 
 
 def test_record_round_trips_and_rejects_damage():
     built = JobRecord(runs=(JobRun(name="a/b@r1", version=1, state="done"),), ended=1)
-    assert record.decode_job_record(record.encode_job_record(built)) == built
+    assert decoding.try_decode(msgspec.json.encode(built), JobRecord) == built
     for content in (b"{", b'{"runs": [{}]}', b'{"more": 1}'):
-        with pytest.raises(WireError, match="cannot read the runs"):
-            record.decode_job_record(content)
+        assert decoding.try_decode(content, JobRecord) is None
 
 
 def test_only_the_newest_runs_are_kept():

@@ -7,18 +7,18 @@ import inspect
 
 import pytest
 
-from edge.sim.device.disk import SimDisk, SimJournal
-from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLeaseFiles
+from edge.sim.device.disk import SimDisk, SimFolder, SimJournal
+from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
 from edge.sim.device.jobs import SimJobRunStore
 
 SIMULATOR_ONLY = {
     SimDisk: {
         *("snapshot", "restore", "write_unsynced", "write_synced", "fsync", "simulate_power_loss"),
-        *("read_file", "_require_space"),
+        *("read_file", "_require_space", "_write_state_file"),
     },
     SimJournal: set(),
     SimLeaseFiles: set(),
-    SimFailoverStore: set(),
+    SimFolder: set(),
     SimFailoverLoop: {"admit_now"},
     SimJobRunStore: set(),
 }

@@ -1,0 +1,104 @@
+"""The daemon's JSON state files. A module declares a `StateFile`, and a `StateFolder` stores it."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Generic, Literal, TypeVar
+
+import msgspec
+
+from edge import decoding, files
+from edge.errors import StoreError
+from edge.units import MIB
+from node.device import checksum
+
+T = TypeVar("T")
+
+DAMAGED_FOLDER = "damaged"
+
+
+class StateFile(msgspec.Struct, Generic[T], frozen=True):
+    """The name, type and size limit of a state file."""
+
+    name: str
+    shape: type[T]
+    on_damage: Literal["raise", "set-aside", "ignore"]
+    """An unreadable file raises `StoreError`, or counts as missing. If it is set aside, it moves to
+    ``damaged/`` and is listed in `StateFolder.damaged`."""
+    max_bytes: int = MIB
+    order: Literal["deterministic"] | None = None
+    """Whether dictionaries and sets are sorted."""
+
+    def encode(self, value: T) -> bytes:
+        return msgspec.json.encode(value, order=self.order)
+
+
+class StateFolder:
+    """A folder on disk. Writes are durable, have a checksum, and raise `StoreError` on failure."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.damaged: list[str] = []
+        """The names of the files that were set aside, for the event log."""
+        self._saved: dict[str, bytes] = {}
+
+    def load(self, file: StateFile[T]) -> T | None:
+        """Return a file's value, or None if it is missing."""
+        path = self.path / file.name
+        self._saved.pop(file.name, None)
+        try:
+            if content := self._read(file.name, file.max_bytes):
+                return decoding.decode(content, file.shape, f"cannot use {path}", raises=StoreError)
+        except StoreError:
+            if file.on_damage == "raise":
+                raise
+            if file.on_damage == "set-aside":
+                self.set_aside(path)
+        return None
+
+    def save(self, file: StateFile[T], value: T | None) -> None:
+        """Replace a file, or with None remove it."""
+        self._saved.pop(file.name, None)
+        if value is None:
+            self._remove(file.name)
+        else:
+            self._write(file.name, file.encode(value))
+
+    def save_if_changed(self, file: StateFile[T], value: T) -> None:
+        """Replace a file unless it has this value, which spares flash and works on a full disk."""
+        content = file.encode(value)
+        if file.name not in self._saved:
+            with suppress(StoreError):
+                self._saved[file.name] = self._read(file.name, file.max_bytes) or b""
+        if content != self._saved.get(file.name):
+            self._write(file.name, content)
+            self._saved[file.name] = content
+
+    def exists(self, name: str) -> bool:
+        return (self.path / name).exists()
+
+    def set_aside(self, path: Path) -> None:
+        """Move a damaged file to ``damaged/`` for later inspection."""
+        self.damaged.append(path.name)
+        aside = self.path / DAMAGED_FOLDER
+        with suppress(OSError):  # a full disk must not keep the device from starting
+            aside.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
+            path.replace(aside / path.name)
+
+    def _read(self, name: str, max_bytes: int) -> bytes | None:
+        return checksum.read_and_verify(self.path / name, at_most=max_bytes)
+
+    def _write(self, name: str, content: bytes) -> None:
+        checksum.write(self.path / name, content)
+
+    def _remove(self, name: str) -> None:
+        files.remove(self.path / name)
+
+
+class RunFolder(StateFolder):
+    """A folder on a tmpfs. Its files last until the next boot, and need no fsync or checksum."""
+
+    def _read(self, name: str, max_bytes: int) -> bytes | None:
+        return files.read(self.path / name, at_most=max_bytes)
+
+    def _write(self, name: str, content: bytes) -> None:
+        files.write_without_fsync(f"{self.path}/{name}", content)
