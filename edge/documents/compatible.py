@@ -1,7 +1,7 @@
 """The compatible copy of a deployment: the same revision, in a form that Tutti 0.2.0 can read.
 
-`edgectl` signs the copy and embeds it in the full revision. A device stores it where 0.2.0 looks
-for deployments, so that the device can be downgraded (docs/adr/0021-compatible-copy.md).
+Only revisions that `edgectl` 0.3.0 signed contain one. A device stores it where 0.2.0 looks for
+deployments, so that the device can be downgraded (docs/adr/0021-compatible-copy.md).
 """
 
 from msgspec.structs import replace
@@ -38,7 +38,7 @@ def copy_digest(document: Document) -> str:
 
 
 def without_copy(revision: Deployment) -> Deployment:
-    """Return a revision without its embedded copy, for output or for signing again."""
+    """Return a revision without its embedded copy, for output."""
     return replace(revision, compatible="")
 
 

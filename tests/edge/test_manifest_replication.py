@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from edge import manifest, revision_diff
 from edge.ctl.apply import export
 from edge.ctl.commands import scale
-from edge.ctl.deploy import compatible_copy
 from edge.ctl.deploy.fitting import downgrade
 from edge.ctl.deploy.planning import overrides
 from edge.ctl.output.exits import CommandExit
@@ -132,9 +131,6 @@ def test_is_never_dropped_for_an_older_device():
     workloads, _ = downgrade.downgrade_workloads(deployment.workloads)
     with pytest.raises(ConfigError, match="replicate"):
         downgrade.check_readable("app", workloads)
-    revision, warning = compatible_copy.add_copy(deployment, lambda _: b"copy")
-    assert not revision.compatible
-    assert "replicate" in warning
 
 
 def scaled(deployment, count):

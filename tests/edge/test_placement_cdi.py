@@ -2,7 +2,6 @@ import pytest
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy import compatible_copy
 from edge.ctl.deploy.fitting import downgrade
 from edge.documents import Scope, schemas
 from edge.placement import NodeView, device_files
@@ -46,10 +45,9 @@ def test_name_needs_a_new_schema_but_a_similar_path_does_not():
     assert schemas.required_schema(a.workload(devices=(f"/dev/{ALL}",)))[0] == 1
 
 
-def test_no_copy_without_the_gpu_is_signed_for_old_devices():
-    revision, warning = compatible_copy.add_copy(DEPLOYMENT, a.signed)
-    assert warning
-    assert not revision.compatible
+def test_the_gpu_is_not_dropped_for_old_devices():
+    (workload,), _ = downgrade.downgrade_workloads([WORKLOAD])
+    assert workload.devices == WORKLOAD.devices
 
 
 def test_old_device_neither_hides_names_nor_downgrades_the_deployment():

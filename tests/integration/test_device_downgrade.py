@@ -1,4 +1,7 @@
-"""Downgrades a device that runs a Compose file to the real 0.2.0 daemon, and upgrades it again."""
+"""Downgrades a device that runs a Compose file to the real 0.2.0 daemon, and upgrades it again.
+
+Without preparation, that needs the copy in a revision that `edgectl` 0.3.0 signed.
+"""
 
 import os
 import shutil
@@ -16,7 +19,14 @@ from edge.lab.layout import HUB_MACHINE_NAME
 from tests.adversary import victim, world
 from tests.integration.test_builds import project
 from tests.integration.test_pipelines import Runner
-from tests.integration.test_upgrade import RELEASE_0_2, SECRET, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import (
+    RELEASE_0_2,
+    RELEASE_0_3,
+    SECRET,
+    Mixed,
+    check_out,
+    release,  # noqa: F401 - fixture
+)
 from tests.support import builders, image_builders, labs, podman_box
 from tests.support.labs import Lab, wait
 
@@ -60,8 +70,13 @@ assert {each.slot for each in agent.replicas()} == set(sys.argv[2:])
 """
 
 
+@pytest.fixture(scope="module")
+def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    yield from check_out(RELEASE_0_3, tmp_path_factory)
+
+
 @pytest.fixture
-def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
+def mixed(release: Path, release_0_3: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
     """An upgraded fleet of one device, with a backup of the old hub and data in the stack."""
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf/a").write_text("text")
@@ -76,7 +91,7 @@ def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the
             fleet.upgrade(HUB_MACHINE_NAME)
             fleet.upgrade("n1")
             wait_for_schema(lab, is_old=False)
-            deploy(lab, 1)
+            Mixed(lab=lab, old=release_0_3).before("deploy", write_stack(lab, 1), "--yes")
             lab.edgectl("exec", "stack/web", "--", "sh", "-c", "printf data > /data/kept")
             yield fleet
         finally:
@@ -85,9 +100,13 @@ def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the
 
 def deploy(lab: Lab, number: int) -> str:
     """Deploy a variant of the stack, and return the messages."""
+    return lab.edgectl("deploy", write_stack(lab, number), "--yes").stderr
+
+
+def write_stack(lab: Lab, number: int) -> str:
     file = lab.folder / "compose.yaml"
     file.write_text(STACK.replace("REGISTRY", lab.registry).replace("NUMBER", str(number)))
-    return lab.edgectl("deploy", str(file), "--yes").stderr
+    return str(file)
 
 
 def wait_for_schema(lab: Lab, *, is_old: bool) -> None:
@@ -156,7 +175,9 @@ def test_a_downgraded_device_keeps_serving(mixed: Mixed):
     assert has_mount(lab, "/conf")
 
 
-def test_a_downgraded_device_keeps_running_a_built_image(mixed: Mixed, monkeypatch):
+def test_a_downgraded_device_keeps_running_a_built_image(
+    mixed: Mixed, release_0_3: Path, monkeypatch
+):
     lab, folder = mixed.lab, project(mixed.lab, "app", 8081)
     (folder / "tutti.toml").write_text(BUILT)
 
@@ -170,7 +191,7 @@ def test_a_downgraded_device_keeps_running_a_built_image(mixed: Mixed, monkeypat
     with podman_box.podman_box(f"bld{os.getpid()}") as box:
         builder = image_builders.podman_program(box, lab.layout.nodes[0].namespace_path)
         monkeypatch.setenv("EDGE_BUILDER", str(builder))
-        lab.edgectl("deploy", str(folder / "tutti.toml"), "--yes")
+        Mixed(lab=lab, old=release_0_3).before("deploy", str(folder / "tutti.toml"), "--yes")
         wait_for_page("app")
 
         mixed.downgrade("n1")
@@ -190,15 +211,15 @@ def test_a_downgraded_device_keeps_running_a_built_image(mixed: Mixed, monkeypat
 
 @pytest.mark.parametrize("is_prepared", [True, False])
 def test_a_downgraded_device_serves_a_release_only_if_an_operator_signed_it(
-    mixed: Mixed, is_prepared
+    mixed: Mixed, release_0_3: Path, is_prepared
 ):
     lab = mixed.lab
     ci = Runner(lab, EDGE_DEPLOY_KEY=lab.edgectl("deploy-key", "add", "ci").stdout)
     text = BUILT.replace('build = "."', 'image = "REGISTRY/web:1"\ndeploy_keys = ["ci"]')
-    assert "0.2.0" in lab.edgectl("deploy", lab.manifest("app", text), "--yes").stderr
+    assert "0.2.0" not in lab.edgectl("deploy", lab.manifest("app", text), "--yes").stderr
     ci("edgectl release app 2")
     if is_prepared:
-        lab.edgectl("rollout", "undo", "app", "--to", "2", "--yes")
+        Mixed(lab=lab, old=release_0_3).before("rollout", "undo", "app", "--to", "2", "--yes")
     containers = set(lab.containers("n1", "app"))
 
     mixed.downgrade("n1")

@@ -185,11 +185,15 @@ class Mixed:
 
 @pytest.fixture(scope="module", params=RELEASES)
 def release(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A checkout of a release, named after its commit, with its own locked dependencies."""
-    folder = tmp_path_factory.mktemp("release") / request.param
+    yield from check_out(request.param, tmp_path_factory)
+
+
+def check_out(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """Yield a checkout of a release, named after its commit, with its own locked dependencies."""
+    folder = tmp_path_factory.mktemp("release") / commit
     git = ("git", "-c", "safe.directory=*", "-C", str(ROOT), "worktree")
     subprocess.run([*git, "prune"], check=True)  # what a killed run left
-    subprocess.run([*git, "add", "--detach", folder, request.param], check=True)
+    subprocess.run([*git, "add", "--detach", folder, commit], check=True)
     try:
         subprocess.run([folder / "dev", "python", "-V"], check=True)
         yield folder

@@ -1,7 +1,8 @@
-"""Builds revisions that contain a copy for Tutti 0.2.0."""
+"""Builds revisions that contain a copy for Tutti 0.2.0, as `edgectl` 0.3.0 signs them."""
 
-from edge.ctl.deploy import compatible_copy
-from edge.documents import Deployment
+from msgspec.structs import replace
+
+from edge.documents import Deployment, compatible
 from tests.support import builders
 
 
@@ -9,4 +10,5 @@ def revision_with_copy(version: int = 1, **changes: object) -> Deployment:
     """Return a revision of web whose workload has no internet access, unlike its copy's."""
     workloads = (builders.workload(internal=True),)
     revision = builders.deployment("web", version, workloads=workloads, **changes)
-    return compatible_copy.add_copy(revision, builders.signed)[0]
+    copy = compatible.copy_with_workloads(revision, (builders.workload(),))
+    return replace(revision, compatible=builders.signed(copy).decode())

@@ -94,11 +94,6 @@ def without_via_hub(workload: Workload) -> tuple[Workload, str]:
     return result, "" if result == workload else "devices pull from the registry despite `via_hub`"
 
 
-def without_on_hub(workload: Workload) -> tuple[Workload, str]:
-    """Return a workload for a downgraded device, which runs the images that it already has."""
-    return _mark(workload, workload.images, on_hub=False), ""
-
-
 def _mark(workload: Workload, images: Sequence[Image], *, on_hub: bool) -> Workload:
     fields = {"image": workload.image, "disk": workload.disk}
     changes = {key: replace(e, on_hub=on_hub) for key, e in fields.items() if e and e in images}

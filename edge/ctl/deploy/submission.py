@@ -6,7 +6,6 @@ from collections.abc import Iterable
 import click
 
 from edge.ctl.build import hub_images
-from edge.ctl.deploy import compatible_copy
 from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
 from edge.ctl.deploy.previews.plan import ReplicaChange
@@ -133,10 +132,10 @@ def submit_without_duplicates(fleet: Fleet, documents: Iterable[Document]) -> No
         if isinstance(first, Node) and (first.scope or first.approval_mark is not None):
             by_stream[document.stream] = document
     if by_stream:
-        fleet.submit(*(_with_embedded_documents(fleet, each) for each in by_stream.values()))
+        fleet.submit(*(_with_grant(fleet, each) for each in by_stream.values()))
 
 
-def _with_embedded_documents(fleet: Fleet, document: Document) -> Document:
+def _with_grant(fleet: Fleet, document: Document) -> Document:
     if not isinstance(document, Deployment):
         return document
     for name in release_rules.images_of_removed_keys(fleet.ledger, document):
@@ -144,11 +143,7 @@ def _with_embedded_documents(fleet: Fleet, document: Document) -> Document:
             f"warning: this signs the image that a removed deploy key gave {document.name}/{name}; "
             "if that key was stolen, run `edgectl deploy --as-written`"
         )
-    granted = grants.with_grant(document, fleet.operator_key.signer)
-    revision, warning = compatible_copy.add_copy(granted, fleet.sign)
-    if warning:
-        terminal.print_message(warning)
-    return revision
+    return grants.with_grant(document, fleet.operator_key.signer)
 
 
 def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:

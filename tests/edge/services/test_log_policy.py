@@ -80,5 +80,5 @@ def test_only_the_first_producer_recreates_the_collector():
 def test_copy_for_the_previous_release_drops_the_key_with_a_warning(key):
     new = workload(f'{key} = ["shop/web"]')
     assert schemas.required_schema(new)[0] == 11
-    (old,), losses = downgrade.downgrade_workloads([new], downgrade.COPY_STEPS)
+    (old,), losses = downgrade.downgrade_workloads([new])
     assert (old, len(losses)) == (workload(""), 1)

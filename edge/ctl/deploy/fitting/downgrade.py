@@ -103,19 +103,17 @@ STEPS: tuple[Step, ...] = (
     mount_downgrade.without_timezone,
     hub_images.without_via_hub,
 )
-COPY_STEPS = (*STEPS, hub_images.without_on_hub)
-"""The steps for the compatible copy, which keeps a built image running but cannot fetch it."""
 
 
 def downgrade_workloads(
-    workloads: Iterable[Workload], steps: Sequence[Step] = STEPS
+    workloads: Iterable[Workload],
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads as 0.2.0 can read them, and one ``web, db: …`` line for each loss."""
     downgraded = []
     names_by_loss: dict[str, list[str]] = {}
     for original in workloads:
         workload = original
-        for step in steps:
+        for step in STEPS:
             workload, loss = step(workload)
             if loss:
                 names_by_loss.setdefault(loss, []).append(workload.name)

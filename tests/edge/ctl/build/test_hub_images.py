@@ -7,9 +7,7 @@ from edge import manifest, revision_diff
 from edge.api.nodes import FactsRow, NodeRow
 from edge.ctl.apply import export
 from edge.ctl.build import hub_images
-from edge.ctl.deploy.compatible_copy import add_copy
 from edge.ctl.deploy.fitting import downgrade
-from edge.documents import compatible, schemas
 from tests.support import builders as a
 
 NAME = manifest.reference("localhost/web/web")
@@ -34,14 +32,6 @@ def test_an_architecture_that_left_the_fleet_causes_no_new_revision():
     fewer = hub_images.make_image(NAME, BUILT.platforms[:1])
     assert hub_images.keep_deployed(fewer, [BUILT]) == BUILT
     assert hub_images.keep_deployed(BUILT, [fewer]) == BUILT
-
-
-@pytest.mark.parametrize("image", [BUILT, COPIED])
-def test_the_compatible_copy_has_the_same_image_in_an_old_schema(image):
-    revision, warning = add_copy(a.deployment(workloads=(a.workload(image=image),)), a.signed)
-    copy, _ = a.decode_unverified(compatible.embedded_copy(revision))
-    assert (copy.workloads[0].image, warning) == (replace(image, on_hub=False), "")
-    assert schemas.required_schema(copy)[0] <= 10
 
 
 def test_a_downgrade_returns_to_the_registry_only_where_there_is_one():
