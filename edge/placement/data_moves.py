@@ -2,7 +2,7 @@
 
 An operator requests a move with a signed label. The source device copies the data, stops the
 replicas and reports where it has handed them (`DataStatus.hand_to`). Until then the scheduler keeps
-them on the source. Labels are used because older devices reject documents with unknown fields.
+them on the source. `edge.control_labels` has the labels.
 """
 
 import re
@@ -10,19 +10,15 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from edge import control_labels
+from edge.control_labels import MOVE_ALL, MOVE_WITHOUT_FAILOVER
 from edge.model import Workload
 from edge.model.replication import DataStatus, Replicate
-from edge.names import LABEL_MAX, NodeName, Slot, parts_of
+from edge.names import LABEL_MAX, NodeName, Slot
 from edge.placement import colocation, volumes
 from edge.placement.colocation import Request
 from edge.placement.views import NodeView
 
-DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
-"""The device label with which `edgectl node drain` requests that data moves too."""
-MOVE_ALL, MOVE_WITHOUT_FAILOVER = "all", "no-failover"
-"""Its values. The second is for sites with older devices, which take over replicas at once."""
-MOVE_LABEL_PREFIX = "tutti.move-data."
-"""The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
 MAX_DIVERGED_VOLUMES = 2
 """A device with this many diverged versions of a volume is no standby for that volume."""
 _DIVERGED_SUFFIX = re.compile(r"-diverged-[1-9][0-9]{0,3}\Z")
@@ -34,9 +30,9 @@ def drain_moves_data(
     """Return whether a device is drained, and co-located workloads take their data along."""
     if scheduling != "drained":
         return False
-    if volumes.DRAIN_LEAVE_DATA_LABEL in labels and any(each.replicate for each in group):
+    if control_labels.drain_leaves_data(labels) and any(each.replicate for each in group):
         return True  # a replicated workload never starts empty
-    mode = labels.get(DRAIN_MOVE_DATA_LABEL)
+    mode = control_labels.drain_mode(labels)
     is_pinned = any(each.failover == "none" for each in group)
     return mode == MOVE_ALL or (mode == MOVE_WITHOUT_FAILOVER and is_pinned)
 
@@ -45,29 +41,6 @@ def is_moved_by_device(node: NodeView, group: Collection[Workload]) -> bool:
     """Return whether a drained device is online, and moves co-located workloads' data itself."""
     is_able = node.reporting and node.data is not None
     return is_able and drain_moves_data(node.scheduling, node.labels, group)
-
-
-def with_move_request(workload: Workload, slot: str, node: str, term: int) -> Workload:
-    """Return a workload that asks for one replica and its data to move to ``node``.
-
-    ``term`` is the replica's current takeover counter. The move raises it, which ends the request.
-    """
-    label = f"{MOVE_LABEL_PREFIX}{term}.{parts_of(slot)[2]}"
-    return replace(workload, prefer={**workload.prefer, label: node})
-
-
-def has_move_request(workload: Workload) -> bool:
-    """Return whether `edgectl move` has named a target for any replica of a workload."""
-    return any(key.startswith(MOVE_LABEL_PREFIX) for key in workload.prefer)
-
-
-def move_request(workload: Workload, slot: str) -> tuple[NodeName, int] | None:
-    """Return the target and the takeover counter of a replica's `edgectl move`, if it has one."""
-    for key, node in sorted(workload.prefer.items()):
-        term, _, replica = key.removeprefix(MOVE_LABEL_PREFIX).partition(".")
-        if key.startswith(MOVE_LABEL_PREFIX) and term.isdecimal() and replica == parts_of(slot)[2]:
-            return NodeName(node), int(term)
-    return None
 
 
 def handover_target(data: Iterable[DataStatus] | None, slot: str) -> NodeName | None:

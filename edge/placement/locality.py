@@ -16,19 +16,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.model import VolumeStatus, Workload
 from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
 from edge.placement import colocation, data_moves, filters, replicated, volumes
 from edge.placement.filters import Ask
 from edge.placement.replicated import Holder
 from edge.placement.views import Held, NodeView
-
-REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
-"""The prefix of the `Workload.prefer` labels that request a one-time move of a replica.
-
-A label is used instead of a new field, because older devices reject deployments with unknown
-fields.
-"""
 
 NodesByName = Mapping[NodeName, NodeView]
 Members = Sequence[tuple[Slot, Workload]]
@@ -48,35 +42,13 @@ class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
     """The online devices with a copy that could take over, the best first."""
 
 
-def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
-    """Return a copy of the workload, marked to move one of its replicas to ``node``."""
-    move = {f"{REPLICA_MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
-    return replace(workload, prefer={**workload.prefer, **move})
-
-
-def without_move_requests(workload: Workload) -> Workload:
-    """Return a workload without its replica move markers, so that no move is repeated."""
-    prefixes = (REPLICA_MOVE_LABEL_PREFIX, data_moves.MOVE_LABEL_PREFIX)
-    others = {key: value for key, value in workload.prefer.items() if not key.startswith(prefixes)}
-    return replace(workload, prefer=others)
-
-
 def requested_move_target(ask: Ask, slot: Slot) -> NodeName | None:
     """Return the device that an operator asked to move a replica to, if still pending."""
     if not ask.workload.prefer and not ask.beside:
         return None
     for member_slot, member in colocation.colocated_replicas(ask, slot):
-        if target := _pending_move(member.workload, member.was, member_slot):
+        if target := control_labels.pending_move(member.workload, member.was, member_slot):
             return target
-    return None
-
-
-def _pending_move(workload: Workload, before: Workload | None, slot: Slot) -> NodeName | None:
-    for key, node in workload.prefer.items():
-        is_done = before is not None and key in before.prefer
-        is_own = key.rpartition(".")[2] == parts_of(slot)[2]
-        if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
-            return NodeName(node)
     return None
 
 
@@ -150,7 +122,9 @@ class VolumeIndex:
         for name, member in members:
             held = self._current.get(name) if member.workload.prefer else None
             # Compared with the running definition, so that a finished move is not repeated.
-            if target := _pending_move(member.workload, held.workload if held else None, name):
+            if target := control_labels.pending_move(
+                member.workload, held.workload if held else None, name
+            ):
                 yield ReplicaDataLocation(node=target)
         yield from self._history([(name, member.workload) for name, member in members])
 

@@ -2,18 +2,12 @@
 
 from collections.abc import Iterable
 
+from edge import control_labels
 from edge.model import VolumeStatus, Workload
 from edge.model.folders import Folder
 from edge.names import deployment_of
 from edge.placement.views import NodeView
 from edge.runs import dependencies
-
-DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
-"""The device label that `edgectl node drain --leave-data` sets.
-
-A label is used instead of a new field, because older devices reject signed documents with unknown
-fields.
-"""
 
 
 def named_volumes(workload: Workload) -> frozenset[str]:
@@ -83,4 +77,4 @@ def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ..
 
 def may_leave_data_behind(node: NodeView) -> bool:
     """Return whether an operator allows replicas to leave this device without their data."""
-    return node.scheduling == "drained" and DRAIN_LEAVE_DATA_LABEL in node.labels
+    return node.scheduling == "drained" and control_labels.drain_leaves_data(node.labels)

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.documents import Deployment, Revocation
 from edge.model import Workload
-from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.device.node import SimDevice
 from edge.sim.hub import SimHub
@@ -17,7 +17,7 @@ from edge.sim.scenario.scenario import Scenario
 DEPLOY_TIME = 4.0
 """The simulated time in seconds at which the operator deploys. All devices are online by then."""
 
-DRAIN_LABELS = {data_moves.DRAIN_MOVE_DATA_LABEL: data_moves.MOVE_ALL}
+DRAIN_LABELS = {control_labels.DRAIN_MOVE_DATA_LABEL: control_labels.MOVE_ALL}
 
 
 @dataclass(slots=True, kw_only=True)

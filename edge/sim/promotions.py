@@ -6,10 +6,11 @@ from functools import partial
 
 from msgspec import structs
 
+from edge import control_labels
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.names import numbered_slot, workload_of
-from edge.placement import locality, volumes
+from edge.placement import volumes
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim.data_monitor import DataMonitor
 from edge.sim.device.node import SimDevice
@@ -94,10 +95,10 @@ class SimPromoter:
         revision = self.operator.next_revision(deployment)
 
         def add_request(workload: Workload) -> Workload:
-            workload = locality.without_move_requests(workload)
+            workload = control_labels.without_move_requests(workload)
             if workload.name != workload_of(slot):
                 return workload
-            return locality.with_replica_move_request(workload, slot, node, revision)
+            return control_labels.with_replica_move_request(workload, slot, node, revision)
 
         workloads = tuple(map(add_request, manifest.workloads))
         self.operator.deploy(replace(manifest, workloads=workloads))

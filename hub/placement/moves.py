@@ -13,6 +13,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from edge import control_labels
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
@@ -80,7 +81,7 @@ def is_data_sent_to_neighbours(spec: WorkloadSpec, slot: str, node: DeviceStatus
         return False
     group = colocation.colocated_workloads(deployment, workload)
     return data_moves.drain_moves_data(node.scheduling, node.labels, group) or any(
-        each.replicate or (each.prefer and data_moves.has_move_request(each))
+        each.replicate or (each.prefer and control_labels.has_move_request(each))
         for each in deployment.workloads
     )
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from edge import control_labels
 from edge.model import ReplicaStatus
 from edge.model.replication import DataStatus
-from edge.placement import data_moves
 from edge.trust import Ledger
 from node.failover.loop import FailoverLoop
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 def is_needed(ledger: Ledger) -> bool:
     """Return whether a device knows of a workload that is replicated, or whose data must move."""
     node = ledger.nodes.get(ledger.me)
-    if node is not None and data_moves.DRAIN_MOVE_DATA_LABEL in node.labels:
+    if node is not None and control_labels.drain_mode(node.labels) is not None:
         return True
     workloads = (
         each for deployment in ledger.deployments.values() for each in deployment.workloads
     )
-    return any(each.replicate or data_moves.has_move_request(each) for each in workloads)
+    return any(each.replicate or control_labels.has_move_request(each) for each in workloads)
 
 
 class ReplicationActivator:

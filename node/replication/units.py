@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.documents import Deployment, Node
 from edge.model import ReplicaPlace, Workload
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, Replicate
@@ -129,7 +130,7 @@ def find_move_request(
 
     ``node`` has the device's signed settings, and ``devices`` maps names to device IDs.
     """
-    asked = {s: data_moves.move_request(e, s) for s, e in spec.workloads.items() if e.prefer}
+    asked = {s: control_labels.move_request(e, s) for s, e in spec.workloads.items() if e.prefer}
     named = {slot: request for slot, request in asked.items() if request is not None}
     due = [e[0] for slot, e in named.items() if slot in places and places[slot].term == e[1]]
     if due and devices.get(due[0]) != (node.device if node else ""):

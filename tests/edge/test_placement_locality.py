@@ -2,10 +2,9 @@
 
 import pytest
 
-from edge import placement
+from edge import control_labels, placement
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.model import Volume
-from edge.placement import locality
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from hub.api import rows
 from tests.support import builders
 from tests.support.builders import NOW
@@ -238,13 +237,13 @@ def test_a_requested_move_returns_a_replica_once(rollout):
     fleet.take_over(DB, "n3")
     (row,) = rows.replica_rows(fleet.state.view(NOW), "notes")
     assert row.data_left_on == "n1"
-    moved = locality.with_replica_move_request(database(failover="available"), DB, "n1", 2)
+    moved = control_labels.with_replica_move_request(database(failover="available"), DB, "n1", 2)
     fleet.deploy(moved, rollout=rollout)
     assert fleet.where(DB) == ["n1"]
     assert fleet.left_behind() == ["notes/data@n3"]
     fleet.take_over(DB, "n2")
     assert fleet.where(DB) == ["n2"]
-    assert locality.without_move_requests(moved) == database(failover="available")
+    assert control_labels.without_move_requests(moved) == database(failover="available")
 
 
 @pytest.mark.parametrize("scheduling", ["cordoned", "drained"])
@@ -252,14 +251,16 @@ def test_a_requested_move_to_an_unavailable_device_changes_nothing(scheduling):
     fleet = started(database(failover="available"))
     fleet.take_over(DB, "n3")
     fleet.node("n1", scheduling=scheduling)
-    fleet.deploy(locality.with_replica_move_request(database(failover="available"), DB, "n1", 2))
+    fleet.deploy(
+        control_labels.with_replica_move_request(database(failover="available"), DB, "n1", 2)
+    )
     assert fleet.where(DB) == ["n3"]
 
 
 def test_a_finished_move_does_not_tie_a_replica_without_data_to_a_drained_device():
     stateless = database(volumes=())
     fleet = started(stateless)
-    fleet.deploy(locality.with_replica_move_request(stateless, DB, "n2", 2))
+    fleet.deploy(control_labels.with_replica_move_request(stateless, DB, "n2", 2))
     assert fleet.where(DB) == ["n2"]
     fleet.node("n2", scheduling="drained")
     assert fleet.where(DB) in (["n1"], ["n3"])

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.errors import ConfigError
 from edge.model import Volume
 from edge.model.replication import Replicate
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim import operator
 from edge.sim.device import replication

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.sim import operator
 from hub.api import rows
 from tests.sim.test_data import fault, handover, missing_rows, promote, running, simulate

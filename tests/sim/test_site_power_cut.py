@@ -6,9 +6,9 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.model import Run, Volume
 from edge.model.replication import Replicate
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from edge.sim import fleet, operator
 from edge.sim.device.disk import SimDisk
 from edge.sim.scenario import faults

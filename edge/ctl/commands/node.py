@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 import click
 
-from edge import placement
+from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import watch
 from edge.ctl.deploy.previews import evictions
@@ -22,7 +22,6 @@ from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
 from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.secrets.rotation_advice import print_rotation_advice
 from edge.documents import Node, Scheduling
-from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume
 from edge.text_utils import join_truncated
 from edge.trust import approvals
@@ -363,7 +362,7 @@ def _describe_drain(
     }
     for name in sorted(leaving & modes.keys()):
         source = fleet.nodes[name]
-        if modes[name] == data_moves.MOVE_WITHOUT_FAILOVER:
+        if modes[name] == control_labels.MOVE_WITHOUT_FAILOVER:
             outdated = join_truncated(move_checks.outdated_devices(fleet, source.site))
             advice = f"to move it with them, first upgrade edge-node on {outdated}"
             problem = f"replicas that can fail over leave their data on {name}"

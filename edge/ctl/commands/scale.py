@@ -11,7 +11,7 @@ import click
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import manifest, rollout_status
+from edge import control_labels, manifest, rollout_status
 from edge.api.deployments import Status
 from edge.ctl.apply import export
 from edge.ctl.deploy import submission, watch
@@ -27,7 +27,6 @@ from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.workloads import REPLICAS_MAX
 from edge.model import Workload
-from edge.placement import locality
 from edge.text_utils import join_truncated
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
@@ -270,7 +269,7 @@ def _prepare(
 ) -> PreparedDeploy:
     workloads = changed.workloads
     if workloads != newest.workloads:
-        workloads = tuple(map(locality.without_move_requests, workloads))
+        workloads = tuple(map(control_labels.without_move_requests, workloads))
     content = DeployRequest(
         name=newest.name,
         workloads=workloads,

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.errors import ConfigError
@@ -139,24 +140,10 @@ def with_scheduling_state(
     ``leave_data`` lets a drain move replicas away from their volumes. Otherwise ``move_data`` says
     which replicas take their volumes along. Both apply until the state changes again.
     """
-    labels = with_drain_labels(node.labels, leave_data=leave_data, move_data=move_data)
+    labels = control_labels.with_drain_labels(
+        node.labels, leave_data=leave_data, move_data=move_data
+    )
     return replace(node, scheduling=scheduling, labels=labels)
-
-
-def with_drain_labels(
-    labels: Mapping[str, str], *, leave_data: bool, move_data: str
-) -> dict[str, str]:
-    """Return a device's labels, with those that say what a drain does with data replaced."""
-    from edge.placement.data_moves import DRAIN_MOVE_DATA_LABEL
-    from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
-
-    reserved = {DRAIN_LEAVE_DATA_LABEL, DRAIN_MOVE_DATA_LABEL}
-    result = {key: value for key, value in labels.items() if key not in reserved}
-    if leave_data:
-        result[DRAIN_LEAVE_DATA_LABEL] = "true"
-    elif move_data:
-        result[DRAIN_MOVE_DATA_LABEL] = move_data
-    return result
 
 
 def with_label_changes(node: Node, changes: Iterable[str]) -> Node:

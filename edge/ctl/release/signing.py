@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.planning import planner, undo, wave_resolution
 from edge.ctl.deploy.planning.planner import DeployRequest
@@ -13,7 +14,6 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment, RestrictedKey
 from edge.model import Image
-from edge.placement import locality
 from edge.trust import grants
 
 
@@ -89,7 +89,7 @@ def submit_as_operator(
 
     request = DeployRequest(
         name=newest.name,
-        workloads=tuple(map(locality.without_move_requests, changed.workloads)),
+        workloads=tuple(map(control_labels.without_move_requests, changed.workloads)),
         together=changed.together,
         origins=changed.origins,
         apply_rollout=apply_rollout,

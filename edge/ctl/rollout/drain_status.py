@@ -9,9 +9,8 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import placement
+from edge import control_labels, placement
 from edge.api.nodes import ReplicaRow
-from edge.ctl.fleet import approval
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
@@ -107,7 +106,9 @@ def simulate_drain(
     result = []
     for node in nodes:
         mode = modes.get(node.name, "")
-        labels = approval.with_drain_labels(node.labels, leave_data=leave_data, move_data=mode)
+        labels = control_labels.with_drain_labels(
+            node.labels, leave_data=leave_data, move_data=mode
+        )
         drained = replace(node, scheduling="drained", labels=labels)
         result.append(drained if node.name in modes else node)
     return tuple(result)

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement
+from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.rollout import drain_status
@@ -70,7 +70,7 @@ def drain_mode(fleet: PlacementSnapshot, name: str) -> str:
     if node is None or node.data is None:
         return ""
     is_mixed = bool(outdated_devices(fleet, node.site))
-    return data_moves.MOVE_WITHOUT_FAILOVER if is_mixed else data_moves.MOVE_ALL
+    return control_labels.MOVE_WITHOUT_FAILOVER if is_mixed else control_labels.MOVE_ALL
 
 
 def plan_drain(

@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 
+from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.model.replication import DataStatus
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from edge.text_utils import join_truncated
 
 REFUSAL_TIMEOUT = 10.0
@@ -98,7 +98,7 @@ class MoveTracker(Struct, kw_only=True):
             if row.scheduling != "drained" and not is_finished:
                 return f"another command has cancelled it, and {row.name} is {row.scheduling} now"
             has_data = self.moving or self.staying
-            if has_data and DRAIN_LEAVE_DATA_LABEL in row.labels and not self.leaves_data:
+            if has_data and control_labels.drain_leaves_data(row.labels) and not self.leaves_data:
                 change = f"another command has drained {row.name} with --leave-data"
                 return f"{change}, so data may stay there; see `edgectl volumes`"
         return ""

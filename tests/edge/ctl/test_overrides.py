@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edge import control_labels
 from edge.ctl.deploy.planning import overrides
 from edge.documents import Scope
 from edge.model import Hours, Run, Scale
@@ -52,7 +53,7 @@ def test_a_stopped_workload_stays_within_the_scope_of_its_operator():
 
 
 def test_a_label_from_a_manifest_is_not_an_override():
-    workload = a.workload(replicas=0, prefer={overrides.STOPPED_LABEL: "yes"})
+    workload = a.workload(replicas=0, prefer={control_labels.STOPPED_LABEL: "yes"})
     assert not overrides.is_stopped(workload)
     assert overrides.start_workload(workload) == workload
 

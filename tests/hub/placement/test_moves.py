@@ -1,11 +1,11 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.control_labels import DRAIN_MOVE_DATA_LABEL, MOVE_ALL
 from edge.documents import schemas
 from edge.model import ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import Slot
-from edge.placement.data_moves import DRAIN_MOVE_DATA_LABEL, MOVE_ALL
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from tests.support import builders

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.model import Rejoin
 from edge.names import COUNTER_MAX
-from edge.placement import locality
 from node.failover import claims, conflicts
 from node.failover.claims import OwnershipClaim
 from node.failover.conflicts import (
@@ -331,6 +331,8 @@ def test_owner_does_not_undo_a_signed_move_to_a_device_that_has_just_returned():
     gossiped = {HOLDER: replace(claim(HOLDER, 2), version=2)}
     inputs = mine(view("alive", "alive", gossiped=gossiped, lost_at=129.0), local=local)
     before = inputs.movable[SLOT]
-    moved = locality.with_replica_move_request(before.workload, SLOT, inputs.peer_name(HOLDER), 2)
+    moved = control_labels.with_replica_move_request(
+        before.workload, SLOT, inputs.peer_name(HOLDER), 2
+    )
     inputs = replace(inputs, movable={SLOT: replace(before, workload=moved, version=2)})
     assert machine.step(inputs, 130.0).owned == {SLOT: 1}

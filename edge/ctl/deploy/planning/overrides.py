@@ -1,36 +1,20 @@
 """Replica overrides: what `edgectl scale`, `stop` and `start` change in a workload.
 
 The signed revision itself records the settings that an override replaced. So any operator can
-undo it, even after the hub has pruned the older revisions. The records are `Workload.prefer`
-labels instead of new fields, because older devices reject deployments with unknown fields.
+undo it, even after the hub has pruned the older revisions. See `edge.control_labels`.
 """
 
 from collections.abc import Iterator, Sequence
 
-import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
+from edge import control_labels
+from edge.control_labels import SCALED_LABEL, STOPPED_LABEL, ReplicaSettings
 from edge.documents import Deployment
-from edge.model import Scale, Workload
+from edge.model import Workload
 from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.text_utils import pluralise
-
-STOPPED_LABEL = "tutti.stopped"
-"""Holds the `ReplicaSettings` that a workload had when it was stopped, as JSON."""
-SCALED_LABEL = "tutti.scaled-from"
-"""Holds the `ReplicaSettings` of a scaled workload's manifest, as JSON."""
-
-
-class ReplicaSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The settings of a workload that an override replaced."""
-
-    replicas: int = 0
-    every: str = ""
-    scale: Scale | None = None
-    added_require: str = ""
-    """The key of the label that `stop_workload` copied from ``every`` to ``require``."""
 
 
 def is_active(workload: Workload) -> bool:
@@ -40,7 +24,10 @@ def is_active(workload: Workload) -> bool:
 
 def is_stopped(workload: Workload) -> bool:
     """Return whether a workload was stopped by a command, rather than by its manifest."""
-    return not is_active(workload) and _read_settings(workload, STOPPED_LABEL) is not None
+    return (
+        not is_active(workload)
+        and control_labels.read_settings(workload, STOPPED_LABEL) is not None
+    )
 
 
 def stop_workload(workload: Workload) -> Workload:
@@ -57,7 +44,7 @@ def stop_workload(workload: Workload) -> Workload:
         added_require=key if added else "",
     )
     stopped = replace(workload, replicas=0, every="", scale=None, require=workload.require | added)
-    return _write_settings(stopped, STOPPED_LABEL, saved)
+    return control_labels.write_settings(stopped, STOPPED_LABEL, saved)
 
 
 def start_workload(workload: Workload) -> Workload:
@@ -73,7 +60,7 @@ def scale_workload(workload: Workload, count: int) -> Workload:
     if count == original.replicas:
         return original
     saved = ReplicaSettings(replicas=original.replicas)
-    return _write_settings(replace(original, replicas=count), SCALED_LABEL, saved)
+    return control_labels.write_settings(replace(original, replicas=count), SCALED_LABEL, saved)
 
 
 def without_overrides(workload: Workload) -> Workload:
@@ -90,7 +77,7 @@ def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[
         copy = without_overrides(workload)
         source = by_name.get(workload.name)
         is_scalable = not (copy.every or copy.scale or copy.replicate)
-        if source and _read_settings(source, SCALED_LABEL) and is_scalable:
+        if source and control_labels.read_settings(source, SCALED_LABEL) and is_scalable:
             copy = scale_workload(copy, start_workload(source).replicas)
         should_stop = is_stopped(source) if source else is_all_stopped
         result.append(stop_workload(copy) if should_stop else copy)
@@ -113,7 +100,9 @@ def summarise_overrides(deployment: Deployment) -> str:
 
 def without_records(deployment: Deployment) -> Deployment:
     """Return a revision without the labels that record its overrides, for display."""
-    workloads = (_without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in deployment.workloads)
+    workloads = (
+        control_labels.without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in deployment.workloads
+    )
     return replace(deployment, workloads=tuple(workloads))
 
 
@@ -132,15 +121,17 @@ def describe_override(workload: Workload) -> str:
     """Describe the override of a workload; "" if it has none."""
     if is_stopped(workload):
         return "was stopped with `edgectl stop`"
-    if _read_settings(workload, SCALED_LABEL) is not None:
+    if control_labels.read_settings(workload, SCALED_LABEL) is not None:
         return f"was scaled to {workload.replicas} with `edgectl scale`"
     return ""
 
 
 def replaced_override_warnings(before: Deployment | None, after: Deployment) -> Iterator[str]:
     """Yield a warning for each override that deploying a file ends."""
+    if before is None:
+        return
     new = {each.name: each for each in after.workloads}
-    for old in before.workloads if before else ():
+    for old in before.workloads:
         if (override := describe_override(old)) and old.name in new:
             restored = describe_replicas(new[old.name])
             yield f"{old.name} {override}; deploying restores the file's value ({restored})"
@@ -157,29 +148,14 @@ def unmet_dependencies(workloads: Sequence[Workload]) -> set[tuple[str, str]]:
     }
 
 
-def _read_settings(workload: Workload, label: str) -> ReplicaSettings | None:
-    try:
-        return msgspec.json.decode(workload.prefer.get(label, ""), type=ReplicaSettings)
-    except decoding.DECODE_ERRORS:  # no such label, or one that a manifest set
-        return None
-
-
-def _write_settings(workload: Workload, label: str, saved: ReplicaSettings) -> Workload:
-    return replace(workload, prefer=workload.prefer | {label: msgspec.json.encode(saved).decode()})
-
-
 def _restore_settings(workload: Workload, label: str) -> Workload:
-    saved = _read_settings(workload, label)
+    saved = control_labels.read_settings(workload, label)
     if saved is None:
         return workload
     return replace(
-        _without_labels(workload, label),
+        control_labels.without_labels(workload, label),
         replicas=saved.replicas,
         every=saved.every,
         scale=saved.scale,
         require={key: v for key, v in workload.require.items() if key != saved.added_require},
     )
-
-
-def _without_labels(workload: Workload, *labels: str) -> Workload:
-    return replace(workload, prefer={k: v for k, v in workload.prefer.items() if k not in labels})

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement
+from edge import control_labels, placement
 from edge.ctl.deploy.planning import planner
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
@@ -20,7 +20,7 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import Load, data_moves, locality
+from edge.placement import Load, data_moves
 from edge.placement.left_behind import LeftBehindVolume
 
 
@@ -66,7 +66,7 @@ def prepare_reassignment(
     def add_request(workload: Workload) -> Workload:
         if workload.name != workload_of(slot):
             return workload
-        return locality.with_replica_move_request(workload, slot, node, revision)
+        return control_labels.with_replica_move_request(workload, slot, node, revision)
 
     slots = [row.slot for row in rows.replicas if row.deployment == current.name]
     rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
@@ -93,7 +93,7 @@ def prepare_data_move(
     def add_requests(workload: Workload) -> Workload:
         for slot in unit if current.together else unit[:1]:
             if workload.name == workload_of(slot):
-                workload = data_moves.with_move_request(workload, slot, node, terms[slot])
+                workload = control_labels.with_move_request(workload, slot, node, terms[slot])
         return workload
 
     rows = _with_secret_recipient(rows, unit, node)
@@ -135,7 +135,9 @@ def _prepare_revision(
 ) -> PreparedDeploy:
     request = DeployRequest(
         name=current.name,
-        workloads=tuple(map(add_request, map(locality.without_move_requests, current.workloads))),
+        workloads=tuple(
+            map(add_request, map(control_labels.without_move_requests, current.workloads))
+        ),
         together=current.together,
         origins=current.origins,
         # Without a revision to fall back to, it applies at once instead of in waves.

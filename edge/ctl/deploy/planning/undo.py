@@ -10,14 +10,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge import secret_files
+from edge import control_labels, secret_files
 from edge.api.deployments import Revision
 from edge.ctl.deploy.planning import overrides
 from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.placement import locality
 from edge.rollout.shapes import Rollout, Wave
 from edge.text_utils import join_truncated
 
@@ -54,7 +53,9 @@ def previous_content(
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
         is_overridden = bool(overrides.summarise_overrides(revision))
-        is_move = any(each != locality.without_move_requests(each) for each in revision.workloads)
+        is_move = any(
+            each != control_labels.without_move_requests(each) for each in revision.workloads
+        )
         if (is_overridden or is_move) and not revision.fallback and parent.fallback in kept:
             # After a failed rollout, an override or a move is based on its rollback target.
             target = load(parent, parent.fallback)
@@ -74,7 +75,7 @@ def workloads_to_restore(
     newest: Deployment, old: Deployment, *, keep_overrides: bool
 ) -> tuple[Workload, ...]:
     """Return the workloads that an undo signs; raise if one would need a stopped workload."""
-    workloads = tuple(map(locality.without_move_requests, old.workloads))
+    workloads = tuple(map(control_labels.without_move_requests, old.workloads))
     if not keep_overrides:
         return workloads
     workloads = overrides.copy_overrides(newest, workloads)
@@ -129,7 +130,7 @@ def recompute_rollout_waves(
 
 
 def _content(revision: Deployment) -> tuple[list[Workload], bool]:
-    workloads = map(locality.without_move_requests, revision.workloads)
+    workloads = map(control_labels.without_move_requests, revision.workloads)
     return list(map(overrides.without_overrides, workloads)), revision.together
 
 

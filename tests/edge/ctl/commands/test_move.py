@@ -5,13 +5,13 @@ The devices only send reports, and answer remote calls from a table.
 
 import pytest
 
+from edge import control_labels
 from edge.ctl.deploy import watch
 from edge.ctl.deploy.planning import reattach
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import Replicate
-from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import (
@@ -37,10 +37,10 @@ def test_a_drain_waits_until_the_data_has_moved(site):
     assert site.run("node drain n1 --wait") == 0
     assert not site.steps
     assert "warning" not in site.err
-    assert site.settings().labels == {data_moves.DRAIN_MOVE_DATA_LABEL: data_moves.MOVE_ALL}
+    assert site.settings().labels == {control_labels.DRAIN_MOVE_DATA_LABEL: control_labels.MOVE_ALL}
     for command in ("drain n1 --leave-data", "cordon n1", "uncordon n1"):
         assert site.run("node drain n1") == site.run(f"node {command}") == 0
-        assert data_moves.DRAIN_MOVE_DATA_LABEL not in site.settings().labels
+        assert control_labels.DRAIN_MOVE_DATA_LABEL not in site.settings().labels
 
 
 def report_only_the_volume(site):
@@ -99,7 +99,7 @@ def test_a_drain_beside_an_older_device_names_it(site):
     site.deploy(db(failover="available"))
     site.report("n3", is_old=True)
     assert site.run("node drain n1") == 0
-    assert [*site.settings().labels.values()] == [data_moves.MOVE_WITHOUT_FAILOVER]
+    assert [*site.settings().labels.values()] == [control_labels.MOVE_WITHOUT_FAILOVER]
     assert "n3" in site.err
 
 
@@ -142,7 +142,7 @@ def test_a_move_signs_a_request_and_can_be_retried(site):
     site.script_move()
     assert site.run("move shop/db --to n2") == 0
     assert (site.revision.version, len(site.steps)) == (3, 0)
-    assert data_moves.move_request(site.revision.workloads[0], DB) == ("n2", 1)
+    assert control_labels.move_request(site.revision.workloads[0], DB) == ("n2", 1)
 
 
 def test_a_running_move_is_awaited_and_not_replaced(site):
@@ -165,7 +165,7 @@ def test_a_move_changes_nothing_if_it_is_needless_or_unclear(site):
 def test_a_together_group_moves_as_a_whole(site):
     site.deploy(db(), db("web", volumes=()), together=True)
     assert site.run("move shop/web --to n2 --timeout 1s") == 7
-    assert all(map(data_moves.has_move_request, site.revision.workloads))
+    assert all(map(control_labels.has_move_request, site.revision.workloads))
 
 
 def test_a_move_sends_the_secrets_to_its_target(site, tmp_path):
@@ -188,7 +188,7 @@ def test_a_replica_without_data_is_reassigned_at_once(site, monkeypatch):
     site.deploy(db(volumes=()))
     monkeypatch.setattr(watch, "wait_until_deployed", deployed)
     assert site.run("move shop --to n2") == 0
-    assert not data_moves.has_move_request(site.revision.workloads[0])
+    assert not control_labels.has_move_request(site.revision.workloads[0])
 
 
 @pytest.mark.parametrize(("failover", "revision"), [("none", 2), ("available", 1)])

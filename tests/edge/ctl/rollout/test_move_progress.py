@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.nodes import DataStatusRow, NodeRow
+from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.ctl.deploy import watch
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.move_progress import REFUSAL_TIMEOUT, MoveTracker
-from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from tests.edge.ctl.rollout.test_drain_status import row
 
 DB, OTHER = "shop/db.1", "shop/cache.1"

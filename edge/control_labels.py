@@ -1,0 +1,127 @@
+"""Encodes and decodes the reserved labels in which commands record their requests.
+
+They are device labels and `Workload.prefer` labels instead of new fields, because older devices
+reject signed documents with unknown fields.
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import decoding
+from edge.model import Scale, Workload
+from edge.names import NodeName, Slot, parts_of
+
+STOPPED_LABEL = "tutti.stopped"
+"""Holds the `ReplicaSettings` that a workload had when it was stopped, as JSON."""
+SCALED_LABEL = "tutti.scaled-from"
+"""Holds the `ReplicaSettings` of a scaled workload's manifest, as JSON."""
+REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
+"""The prefix of the `Workload.prefer` labels that request a one-time move of a replica."""
+MOVE_LABEL_PREFIX = "tutti.move-data."
+"""The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
+DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
+"""The device label that `edgectl node drain --leave-data` sets."""
+DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
+"""The device label with which `edgectl node drain` requests that data moves too."""
+MOVE_ALL = "all"
+MOVE_WITHOUT_FAILOVER = "no-failover"
+"""The drain mode for sites with older devices, which take over replicas at once."""
+
+
+class ReplicaSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The settings of a workload that an override replaced."""
+
+    replicas: int = 0
+    every: str = ""
+    scale: Scale | None = None
+    added_require: str = ""
+    """The key of the label that `edgectl stop` copied from ``every`` to ``require``."""
+
+
+def read_settings(workload: Workload, label: str) -> ReplicaSettings | None:
+    """Return the settings that `STOPPED_LABEL` or `SCALED_LABEL` records, if it is valid."""
+    try:
+        return msgspec.json.decode(workload.prefer.get(label, ""), type=ReplicaSettings)
+    except decoding.DECODE_ERRORS:  # no such label, or one that a manifest set
+        return None
+
+
+def write_settings(workload: Workload, label: str, saved: ReplicaSettings) -> Workload:
+    """Return a workload that records the settings which an override replaced."""
+    return replace(workload, prefer=workload.prefer | {label: msgspec.json.encode(saved).decode()})
+
+
+def without_labels(workload: Workload, *labels: str) -> Workload:
+    """Return a workload without these `Workload.prefer` labels."""
+    return replace(workload, prefer={k: v for k, v in workload.prefer.items() if k not in labels})
+
+
+def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
+    """Return a copy of the workload, marked to move one of its replicas to ``node``."""
+    move = {f"{REPLICA_MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
+    return replace(workload, prefer={**workload.prefer, **move})
+
+
+def pending_move(workload: Workload, before: Workload | None, slot: Slot) -> NodeName | None:
+    """Return the target of a replica's move request, unless ``before`` had the same request."""
+    for key, node in workload.prefer.items():
+        is_done = before is not None and key in before.prefer
+        is_own = key.rpartition(".")[2] == parts_of(slot)[2]
+        if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
+            return NodeName(node)
+    return None
+
+
+def with_move_request(workload: Workload, slot: str, node: str, term: int) -> Workload:
+    """Return a workload that asks for one replica and its data to move to ``node``.
+
+    ``term`` is the replica's current takeover counter. The move raises it, which ends the request.
+    """
+    label = f"{MOVE_LABEL_PREFIX}{term}.{parts_of(slot)[2]}"
+    return replace(workload, prefer={**workload.prefer, label: node})
+
+
+def has_move_request(workload: Workload) -> bool:
+    """Return whether `edgectl move` has named a target for any replica of a workload."""
+    return any(key.startswith(MOVE_LABEL_PREFIX) for key in workload.prefer)
+
+
+def move_request(workload: Workload, slot: str) -> tuple[NodeName, int] | None:
+    """Return the target and the takeover counter of a replica's `edgectl move`, if it has one."""
+    for key, node in sorted(workload.prefer.items()):
+        term, _, replica = key.removeprefix(MOVE_LABEL_PREFIX).partition(".")
+        if key.startswith(MOVE_LABEL_PREFIX) and term.isdecimal() and replica == parts_of(slot)[2]:
+            return NodeName(node), int(term)
+    return None
+
+
+def without_move_requests(workload: Workload) -> Workload:
+    """Return a workload without its replica move markers, so that no move is repeated."""
+    prefixes = (REPLICA_MOVE_LABEL_PREFIX, MOVE_LABEL_PREFIX)
+    others = {key: value for key, value in workload.prefer.items() if not key.startswith(prefixes)}
+    return replace(workload, prefer=others)
+
+
+def with_drain_labels(
+    labels: Mapping[str, str], *, leave_data: bool, move_data: str
+) -> dict[str, str]:
+    """Return a device's labels, with those that say what a drain does with data replaced."""
+    reserved = {DRAIN_LEAVE_DATA_LABEL, DRAIN_MOVE_DATA_LABEL}
+    result = {key: value for key, value in labels.items() if key not in reserved}
+    if leave_data:
+        result[DRAIN_LEAVE_DATA_LABEL] = "true"
+    elif move_data:
+        result[DRAIN_MOVE_DATA_LABEL] = move_data
+    return result
+
+
+def drain_mode(labels: Mapping[str, str]) -> str | None:
+    """Return which data a device's drain moves, such as `MOVE_ALL`; None if it moves none."""
+    return labels.get(DRAIN_MOVE_DATA_LABEL)
+
+
+def drain_leaves_data(labels: Mapping[str, str]) -> bool:
+    """Return whether a device's drain lets replicas leave without their data."""
+    return DRAIN_LEAVE_DATA_LABEL in labels
