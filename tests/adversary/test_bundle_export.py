@@ -27,8 +27,7 @@ def fleet_with_response(device=MEMBER, batches=(), workloads=()):
         hub=hub,
         ledger=ledger,
         context=SimpleNamespace(fleet=FLEET),
-        sync_trust=lambda: None,
-        refresh_keys_and_documents=lambda *_: None,
+        snapshot=SimpleNamespace(trusted_keys=lambda: ledger.trust, documents=lambda *_: ledger),
     )
 
 

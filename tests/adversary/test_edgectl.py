@@ -17,13 +17,13 @@ from edge import sealing
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet as Opened
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.home import trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.keys import OperatorKey
 from edge.ctl.home.trust_store import TrustStore
-from edge.ctl.secrets import distribution, eligibility
+from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node, Revocation, Secret, SecretValue, Voucher
 from edge.errors import TrustError
 from edge.model import MIB, Facts
@@ -181,9 +181,8 @@ def confirm_devices(shown: Sequence[EnrolledDevice]) -> bool:
 def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
     """Fetch documents, distribute secrets, approve devices and revoke one."""
     with suppress(TrustError):  # a forgery aborts the command with an error
-        command.sync_trust()
-    distribution.fetch_devices_and_secrets(command)
-    command.fetch("deployment/")
+        command.snapshot.trusted_keys()
+    command.snapshot.fetch(*DEVICE_DOCUMENT_PREFIXES, "secret/", "deployment/")
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
     rows = FleetStatus(nodes=hub.rows(names), replicas=())
     distributor = SecretDistributor(

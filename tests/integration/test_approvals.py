@@ -9,7 +9,8 @@ import time
 import pytest
 
 from edge import trust
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, open_fleet
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from tests.integration import test_secret_recipients
 from tests.support import builders
 
@@ -36,7 +37,7 @@ def row(name):
 def approved_scopes(device):
     """Return a device's approval, on which edgectl and a restarted neighbour must agree."""
     with open_fleet() as fleet:
-        fleet.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES)
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         stored = [e for p in DEVICE_DOCUMENT_PREFIXES for e in fleet.hub.list_signed_documents(p)]
         neighbour = trust.Ledger(fleet="shop", anchor=fleet.ledger.anchor, me="neighbour")
         for data in (*fleet.store.chain, *stored):
@@ -201,7 +202,7 @@ def test_countersigns_rollout_commands_and_names_what_it_cannot_sign(shop, monke
     shop.ec("operator", "remove", "finn")
     done = shop.ec("operator", "countersign", "finn", "--yes")
     with open_fleet() as fleet:
-        fleet.fetch("control/", "maintenance/", "secret/paused/")
+        fleet.snapshot.documents("control/", "maintenance/", "secret/paused/")
         assert [each.action for each in fleet.ledger.controls.values()] == ["pause"]
         assert "paused" in fleet.ledger.quiet(time.time())
         assert not fleet.ledger.secrets

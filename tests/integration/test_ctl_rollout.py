@@ -60,8 +60,7 @@ class Scenario:
         """Sign the next revision as a canary rollout, with a changed variable."""
         os.environ["EDGE_HOME"] = str(self.site.home)
         with open_fleet() as opened:
-            opened.sync_trust()
-            opened.fetch("deployment/")
+            opened.snapshot.documents("deployment/")
             before = opened.ledger.deployments["web"]
             head = opened.ledger.head("deployment/web")
             (workload,) = before.workloads

@@ -56,7 +56,7 @@ def wait_for_deployments(fleet, names):
 
 def deploy(names):
     with open_fleet() as fleet:
-        fleet.fetch("deployment/kept")
+        fleet.snapshot.documents("deployment/kept")
         fleet.submit(*(replace(fleet.ledger.deployments["kept"], name=name) for name in names))
         wait_for_deployments(fleet, names)
 

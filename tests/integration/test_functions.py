@@ -127,8 +127,7 @@ from msgspec.structs import replace
 from edge.ctl.fleet.fleet import open_fleet
 
 fleet = open_fleet()
-fleet.sync_trust()
-fleet.fetch("deployment/")
+fleet.snapshot.documents("deployment/")
 known = fleet.ledger.deployments["hook"]
 (hook,) = known.workloads
 hook = replace(hook, run=replace(hook.run, http_private=False))

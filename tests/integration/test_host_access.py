@@ -355,8 +355,7 @@ def test_hub_and_device_reject_a_host_mount_beyond_the_scope(fleet, bob, monkeyp
     bob.edgectl("deploy", bob.manifest("peek", PEEK), "--yes")
     monkeypatch.setenv("EDGE_HOME", bob.environment["EDGE_HOME"])
     with open_fleet() as opened:
-        opened.sync_trust()
-        opened.fetch("deployment/")
+        opened.snapshot.documents("deployment/")
         signed = opened.ledger.deployments["peek"]
         volumes = (Volume(source=secrets_folder(fleet), target="/look"),)
         workload = msgspec.structs.replace(signed.workloads[0], volumes=volumes)

@@ -22,8 +22,8 @@ def test_command_that_finishes_after_the_prefetch_causes_no_warning(shop, monkey
     shop.ec(other, "old" if other == "delete" else shop.manifest("new"))
     with open_fleet() as fleet:
         fleet.prefetch_hub_responses(prefetched=early)
-        fleet.fetch("deployment/")
-        assert (fleet.problems, fleet.rejected) == ([], {})
+        fleet.snapshot.documents("deployment/")
+        assert (fleet.snapshot.problems, fleet.snapshot.rejected) == ([], {})
 
 
 def test_hub_that_stays_outdated_is_reported(shop, monkeypatch):
@@ -32,5 +32,5 @@ def test_hub_that_stays_outdated_is_reported(shop, monkeypatch):
     with open_fleet() as fleet:
         for name in ("newer", "lost"):
             fleet.ledger.heads[f"deployment/{name}"] = Head(counter=(9,), digest="seen")
-        fleet.fetch("deployment/")
-        assert len(fleet.problems) == 2
+        fleet.snapshot.documents("deployment/")
+        assert len(fleet.snapshot.problems) == 2

@@ -89,8 +89,7 @@ def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, mo
     ]
     image = msgspec.structs.replace(resolved, platforms=tuple(unread))
     with open_fleet() as opened:
-        opened.sync_trust()
-        opened.fetch("deployment/")
+        opened.snapshot.documents("deployment/")
         before = opened.ledger.deployments["later"]
         head = opened.ledger.head("deployment/later")
         workload = msgspec.structs.replace(before.workloads[0], image=image)

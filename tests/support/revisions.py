@@ -52,8 +52,7 @@ def main() -> None:
     """Sign and submit the revision."""
     name, changes = sys.argv[1:]
     with open_fleet(None) as opened:
-        opened.sync_trust()
-        opened.fetch(f"deployment/{name}")
+        opened.snapshot.documents(f"deployment/{name}")
         before = opened.ledger.deployments[name]
         made = revised(before, json.loads(changes), opened.now())
         opened.submit(made)

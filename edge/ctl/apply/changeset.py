@@ -24,11 +24,11 @@ from edge.ctl.deploy.planning import planner
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets import approval_prompt
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
@@ -102,7 +102,6 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         advice = f'write set = "shops" into its {fleet_file.FLEET_FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
     lookups = [images.ManifestImages(fleet, each) for each in folder.manifests]
-    fleet.sync_trust()
     rows = planner.fetch_deploy_state(
         fleet, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )

@@ -25,7 +25,6 @@ def pin_images(fleet: Fleet, path: Path) -> ImagePins:
         raise ConfigError(f"cannot find the staging folder for {path}: {advice}")
     source = folder.read_unpinned_folder(path / target.fleet.images_from)
     fleet_file.check_target_fleet(source.fleet, fleet.context.fleet, file=source.path)
-    fleet.refresh_keys_and_documents("deployment/")
     staged = [_require_healthy(fleet, source, each.name) for each in source.manifests]
     digests = pins.staging_digests(target.manifests, staged)
     builds = build_pins.collect_builds(target.manifests, (w for e in staged for w in e.workloads))
@@ -36,7 +35,7 @@ def pin_images(fleet: Fleet, path: Path) -> ImagePins:
 
 def _require_healthy(fleet: Fleet, source: ManifestFolder, name: str) -> Deployment:
     """Return the signed deployment; raise unless it is healthy everywhere."""
-    deployment = fleet.ledger.deployments.get(name)
+    deployment = fleet.snapshot.deployments().get(name)
     problem = f"cannot pin the images of staging deployment {name}"
     if deployment is None or source.fleet.set not in {"", deployment.set}:
         where = f"fleet {fleet.context.fleet!r}"

@@ -9,7 +9,8 @@ from edge.api.nodes import NodeRow
 from edge.ctl.failover import initial_voters, voter_status, voters
 from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Node
@@ -41,9 +42,7 @@ def plan_voter_changes(
     """
     if not wanted:
         return
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
-    fleet.print_warnings()
-    ledger = fleet.ledger
+    ledger = fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     new = {each.device for each in approvals if each.approval_mark is None}
     enrolled = approval.list_enrolled_devices(ledger)
     approved = [each for each in enrolled if each.id in new or ledger.may_run(each.id)]

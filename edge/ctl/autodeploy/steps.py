@@ -123,7 +123,7 @@ def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> 
     while True:
         # The deploy reports a missing replica or an unreachable hub.
         with suppress(EdgeError), _open(options) as fleet:
-            targets = find(fleet.hub.replicas(name))
+            targets = find(fleet.snapshot.replicas(name))
             printer = LogPrinter(
                 fleet=fleet,
                 request=DeviceLogsRequest(lines=None, since=time.monotonic() - since, follow=True),
@@ -138,7 +138,7 @@ def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> 
 
 def _fetch_reading(options: WatchOptions, name: str) -> str:
     with _open(options) as fleet:
-        return deployed_reading.fetch_reading(fleet, name)
+        return deployed_reading.newest_reading(fleet, name)
 
 
 def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:

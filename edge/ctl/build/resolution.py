@@ -113,7 +113,7 @@ class ImageBuilder(LocalImages):
                 hub_images.eligible_devices([e], self._nodes, self._labels) for e in workloads
             )
             old = sorted({e.name for group in devices for e in group if hub_images.is_outdated(e)})
-            if self._fleet.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+            if self._fleet.snapshot.hub_info().schema < hub_images.ON_HUB_SCHEMA:
                 old.insert(0, "the hub")
             if old:
                 problem = f"Tutti on {join_truncated(old)} is too old for `via_hub`"
@@ -123,7 +123,7 @@ class ImageBuilder(LocalImages):
         return tuple(hub_images.with_via_hub(e) if e.name in wanted else e for e in workloads)
 
     def _check_hub(self, name: str) -> None:
-        if self._fleet.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+        if self._fleet.snapshot.hub_info().schema < hub_images.ON_HUB_SCHEMA:
             advice = "upgrade the hub, or push the image to a registry and name it in `image`"
             raise ConfigError(f"cannot deploy {name}: the hub is too old to store images; {advice}")
 

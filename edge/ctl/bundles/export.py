@@ -15,7 +15,8 @@ from edge.api.bundles import ExportedDevice, SiteExport
 from edge.bundles import reader, writer
 from edge.bundles.writer import BundleWriter
 from edge.ctl.bundles.image_copy import ImageCopier
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.rollout import old_revisions
 from edge.errors import EdgeError, StoreError, TrustError, WireError
 from edge.model import Image, PlatformImage, Workload
@@ -36,10 +37,10 @@ class ExportResult(Struct, frozen=True, kw_only=True):
 
 def export_bundle(fleet: Fleet, site: str, root: Path) -> ExportResult:
     """Write a bundle into ``root``. If that fails, an earlier bundle there stays usable."""
-    fleet.sync_trust()
+    fleet.snapshot.trusted_keys()
     with writer.create_bundle(root, fleet.context.fleet, site) as bundle:
         content = fleet.hub.export_site(site)
-        fleet.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
         for device in content.devices:
             seal_key = _seal_key(fleet, site, device)
             bundle.add_device(device.device, seal_key, _batches(content, device))

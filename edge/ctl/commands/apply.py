@@ -70,7 +70,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     with errors_exit_as_failure(exit_code=exit_code), ExitStack() as stack:
         # The fleet is opened at its first use, so that an invalid folder is reported without one.
         get_fleet = cache(lambda: stack.enter_context(open_fleet(opts.context)))
-        lookup = cache(lambda name: deployed_reading.fetch_reading(get_fleet(), name))
+        lookup = cache(lambda name: deployed_reading.newest_reading(get_fleet(), name))
         manifest_folder = read_manifest_folder(folder, replace(compose, deployed_reading=lookup))
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
@@ -132,7 +132,7 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
 def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(opts.context) as fleet:
-        deployment = fleet.require_deployment(name)
+        deployment = fleet.snapshot.require_deployment(name)
     for workload in deployment.workloads:
         if override := overrides.describe_override(workload):
             terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")

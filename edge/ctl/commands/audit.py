@@ -71,11 +71,12 @@ def audit(
     if wanted.since >= wanted.until:
         raise click.UsageError("--since must be earlier than --until")
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.sync_restricted_keys()
-        fleet.fetch(f"deployment/{wanted.deployment}")  # the log must reach these revisions
+        fleet.snapshot.trusted_keys()
+        fleet.snapshot.restricted_keys()
+        # The log must reach these revisions.
+        ledger = fleet.snapshot.documents(f"deployment/{wanted.deployment}", warn=False)
         log = map(_create_verifier(fleet).verify, fleet.hub.read_audit_log(wanted.deployment))
-        _print_log(opts, selection.select_entries(log, fleet.ledger.heads, wanted))
+        _print_log(opts, selection.select_entries(log, ledger.heads, wanted))
 
 
 def _create_verifier(fleet: Fleet) -> AuditVerifier:

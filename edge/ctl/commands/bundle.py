@@ -145,7 +145,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
     """Yield the support bundle's files that come from the hub and from the devices."""
 
     def hub_info() -> object:
-        info = msgspec.to_builtins(fleet.hub.info())
+        info = msgspec.to_builtins(fleet.snapshot.hub_info())
         return {key: each for key, each in info.items() if key not in OMITTED_HUB_FIELDS}
 
     def rollouts() -> object:
@@ -153,9 +153,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         return {row.name: fleet.hub.get_rollout_with_encrypted_logs(row.name) for row in rows or ()}
 
     def signed() -> object:
-        fleet.sync_trust()
-        fleet.fetch("deployment/")
-        return fleet.ledger.deployments
+        return fleet.snapshot.documents("deployment/", warn=False).deployments
 
     hub = fleet.hub
     reports = partial(fanout.fetch_device_status_reports, fleet, nodes)

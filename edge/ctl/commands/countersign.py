@@ -27,7 +27,7 @@ def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     first revoke every device that you do not recognise.
     """
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
         fleet.require_full_operator()
         if fleet.local_operator.scope.name:
             raise CommandExit(ExitCode.NOT_ALLOWED, "only a fleet-wide operator may countersign")
@@ -42,7 +42,7 @@ def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             _confirm(is_yes=yes)
             # First, or new machines would recognise the revoked devices of these tokens too.
             if authority.lapsed_signers(review.ledger, "revocation", fleet.now()):
-                fleet.fetch("revocation")
+                fleet.snapshot.documents("revocation", warn=False)
                 fleet.submit(build_next_revocation_list(fleet))
             countersigning.sign_again(fleet, review, name, documents)
             review = countersigning.fetch_for_review(fleet, countersigning.ALL_PREFIXES)

@@ -58,7 +58,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     if click.get_current_context().invoked_subcommand:
         return
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
         if kind:
             _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LINK_LIFETIMES[kind])
         else:

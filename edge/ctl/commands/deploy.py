@@ -148,12 +148,11 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
     from edge.ctl.rollout import drain_status
 
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("deployment/")
-        deployments = fleet.ledger.deployments
-        before = fleet.unverified_deployment(name) or deployments.get(name)
+        deployments = fleet.snapshot.deployments()
+        before = fleet.snapshot.newest_revision(name)
         if before is not None:
             effects = [
-                *drain_status.describe_deletion(before, fleet.hub.replicas(name)),
+                *drain_status.describe_deletion(before, fleet.snapshot.replicas(name)),
                 *network_policy.connections_lost_by_delete(deployments, name),
             ]
         elif countersigning.is_deletion_unfinished(fleet, name):

@@ -150,13 +150,13 @@ def list_keys(opts: GlobalOptions) -> None:
     """List deploy keys, and the workloads that name them."""
     with open_fleet(opts.context) as fleet:
         keys = restricted_keys.fetch_keys(fleet, "deploy")
-        fleet.refresh_keys_and_documents("deployment/")
+        deployments = fleet.snapshot.deployments()
     data = []
     rows = []
     for key in keys.values():
         workloads = sorted(
             f"{deployment.name}/{each.name}"
-            for deployment in fleet.ledger.deployments.values()
+            for deployment in deployments.values()
             for each in deployment.workloads
             if key.name in each.deploy_keys
         )
@@ -184,8 +184,7 @@ def _print_expiry(key: RestrictedKey) -> None:
 def _find_releases(fleet: Fleet, key: RestrictedKey) -> list[CurrentRevision]:
     """Return the revisions that rely on a key. An error must not block a stolen key's removal."""
     try:
-        fleet.refresh_keys_and_documents("deployment/")
-        revisions = tuple(fleet.ledger.deployments.values())
+        revisions = tuple(fleet.snapshot.deployments().values())
         return [fetch_current(fleet, e) for e in revisions if key.key in grants.releasing_keys(e)]
     except EdgeError as error:
         terminal.print_message(f"warning: cannot list the key's releases: {error}")

@@ -27,10 +27,10 @@ def describe() -> None:
 def node(opts: GlobalOptions, name: str) -> None:
     """Show the details of device NAME."""
     with open_fleet(opts.context) as fleet:
-        matches = [row for row in fleet.hub.nodes() if row.name == name]
+        matches = [row for row in fleet.snapshot.nodes() if row.name == name]
         if not matches:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
-        replicas = [row for row in fleet.hub.replicas() if row.node == name]
+        replicas = [row for row in fleet.snapshot.replicas() if row.node == name]
     data = {"node": matches[0], "replicas": [tables.replica_to_json(row) for row in replicas]}
     opts.print_result(data, _format_node(matches[0], replicas, time.time()))
 
@@ -41,7 +41,7 @@ def node(opts: GlobalOptions, name: str) -> None:
 def deployment(opts: GlobalOptions, name: str) -> None:
     """Show the configuration and status of deployment NAME."""
     with open_fleet(opts.context) as fleet:
-        signed = fleet.require_deployment(name)
+        signed = fleet.snapshot.require_deployment(name)
         status, _ = fleet.hub.status(name)
         assert status is not None  # noqa: S101 - None needs an ETag
         keys = fleet.ledger.signed.get(signed.stream, frozenset())

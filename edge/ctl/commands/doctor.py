@@ -19,6 +19,7 @@ from edge.ctl.failover import voter_status
 from edge.ctl.fleet import countersigning, device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.missing_labels import find_missing_labels
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.home import keys
 from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, global_options
@@ -26,8 +27,8 @@ from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
 from edge.ctl.rollout import current_revision, move_checks, rebalancing
-from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
-from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
+from edge.ctl.secrets import eligibility, recipients, registry_logins, sealed
+from edge.ctl.secrets.eligibility import SecretEligibility
 from edge.documents import SiteSettings
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.health_rules import Diagnosis
@@ -86,13 +87,12 @@ def _advice(error: EdgeError) -> str:
 
 def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     """Query the hub and connect to the broker, but contact no registry."""
-    fleet.sync_trust()
-    distribution.fetch_devices_and_secrets(fleet)
-    fleet.fetch("deployment/", "voters/", "maintenance/", "site/")
+    others = ("secret/", "deployment/", "voters/", "maintenance/", "site/")
+    fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, *others, warn=False)  # they are findings
     hub = fleet.hub
-    info = hub.info()
+    info = fleet.snapshot.hub_info()
     status = hub.get_hub_status()
-    rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
+    rows = fleet.snapshot.status()
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)
     operator, ends_at = _operator(fleet)
@@ -134,7 +134,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         unapproved_devices=_unapproved_devices(devices),
         voters=_voters(fleet, rows),
         dns_sites=tuple(site for site, e in fleet.ledger.newest(SiteSettings).items() if e.dns),
-        documents=tuple(fleet.problems),
+        documents=tuple(fleet.snapshot.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
@@ -184,7 +184,7 @@ def _lapsed_rollbacks(fleet: Fleet, rollouts: Iterable[RolloutRow]) -> Iterator[
     for row in rollouts:
         if row.fallback and row.phase in rollout_status.ROLLED_BACK_PHASES:
             with suppress(RequestError):  # the hub has lost the revision
-                fleet.sync_restricted_keys()
+                fleet.snapshot.restricted_keys()
                 data = fleet.hub.revision(row.name, row.fallback)
                 if why := succession.lapsed_rollback_target(data, fleet.ledger, fleet.now()):
                     yield row.name, why

@@ -89,5 +89,5 @@ def _nodes(fleet: Fleet, labels: LabelSelectors) -> frozenset[str] | None:
     pairs = [pair for each in labels for pair in each.items()]
     if all(key == "site" for key, _ in pairs):
         return None
-    rows = device_rows.filter_by_labels(fleet.hub.nodes(), pairs)
+    rows = device_rows.filter_by_labels(fleet.snapshot.nodes(), pairs)
     return frozenset(row.name for row in rows)

@@ -64,7 +64,7 @@ def execute(
 
 def _check_console(fleet: Fleet, row: ReplicaRow) -> None:
     """Raise a usage error unless the replica is a virtual machine, which has a console."""
-    fleet.fetch(f"deployment/{row.deployment}")
+    fleet.snapshot.fetch(f"deployment/{row.deployment}")
     signed = fleet.ledger.deployments.get(row.deployment)
     workloads = signed.workloads if signed else ()
     if not any(each.disk for each in workloads if each.name == row.workload):

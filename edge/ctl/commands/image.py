@@ -200,7 +200,7 @@ def find_upgrade_floor(join: JoinFile) -> int:
         problem = "" if fleet.is_key_unlocked else "the key is locked"
         try:
             if not problem:
-                fleet.refresh_keys_and_documents("upgrade")
+                fleet.snapshot.documents("upgrade")
         except EdgeError as error:
             problem = str(error)
         if problem:

@@ -70,7 +70,6 @@ def _read_image_config(image: str, context_name: str | None) -> OciStartupConfig
         except RegistryAccessError as error:
             if not fleet.context.hub:
                 raise
-            fleet.refresh_keys_and_documents()
             registry_logins.fetch_logins(fleet, [error.image])
             return resolver.startup_config(reference, registry_logins.decrypt_logins(fleet))
 

@@ -48,8 +48,7 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
     """
     name = name or kind
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch(f"integration/{name}")
+        fleet.snapshot.documents(f"integration/{name}", warn=False)
         if kind == PROMETHEUS:
             token = secrets.token_urlsafe(TOKEN_BYTES)
             fleet.submit(_document(fleet, name, kind, token))
@@ -67,8 +66,7 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
 def disable(opts: GlobalOptions, name: str) -> None:
     """Disable integration NAME and invalidate its token."""
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch("integration/")
+        fleet.snapshot.documents("integration/")
         kind = _kind(fleet, name)
         if kind is None:
             raise not_found(f"there is no integration {name!r}; see `edgectl integrations list`")
@@ -85,11 +83,11 @@ def disable(opts: GlobalOptions, name: str) -> None:
 def list_integrations(opts: GlobalOptions) -> None:
     """List integrations."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("integration/")
+        ledger = fleet.snapshot.documents("integration/")
         revoked = fleet.hub.revoked_integrations()
         entries = [
             structs.replace(each, is_on=False) if name in revoked else each
-            for name, each in sorted(fleet.ledger.integrations.items())
+            for name, each in sorted(ledger.integrations.items())
         ]
     for name in revoked:
         advice = "`edgectl integrations enable` creates a new token"

@@ -92,7 +92,7 @@ def export(opts: GlobalOptions) -> None:
     """
     with open_fleet(opts.context) as fleet:
         operator_key, seeds = keys.unlock_operator(fleet.folder / OPERATOR_KEY_FILE)
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
         if not (fleet.local_operator.scope.name or fleet.restricted_key):
             terminal.print_message("warning: this key controls every device and reads every secret")
         credential = fleet.export_credential(operator_key.name, seeds)

@@ -28,10 +28,10 @@ def maintenance(
     if site_name is None and is_ended:
         raise click.UsageError("--end needs a site")
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("maintenance/")
+        ledger = fleet.snapshot.documents("maintenance/")
         if site_name is not None:
             _sign(fleet, site_name, duration or 0.0)
-        windows = fleet.ledger.quiet(fleet.now())
+        windows = ledger.quiet(fleet.now())
     rows = [{"site": site, "until": until} for site, until in windows.items()]
     text = "\n".join(describe_maintenance_windows(windows))
     opts.print_result(rows, text or "no site is in maintenance")
@@ -46,7 +46,7 @@ def describe_maintenance_windows(windows: Mapping[str, float]) -> tuple[str, ...
 
 
 def _sign(fleet: Fleet, site: str, duration: float) -> None:
-    if not any(row.site == site for row in fleet.hub.nodes()):
+    if not any(row.site == site for row in fleet.snapshot.nodes()):
         raise not_found(f"cannot find site {site!r}: no device is there; see `edgectl get nodes`")
     now = fleet.now()
     document = Maintenance(

@@ -8,7 +8,8 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy import submission, watch
 from edge.ctl.deploy.planning import planner, reattach
 from edge.ctl.fleet import device_rows
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
     COMPLETE_NODES,
@@ -22,7 +23,6 @@ from edge.ctl.remote import call_client, targets
 from edge.ctl.rollout import move_checks, move_progress
 from edge.ctl.rollout.move_checks import PlacementSnapshot
 from edge.ctl.rollout.move_progress import MoveTracker
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.names import Slot, deployment_of
 from edge.text_utils import join_truncated
 
@@ -55,8 +55,8 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
     """
     with open_fleet(opts.context) as fleet:
         matches = targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
-        deployment = fleet.require_deployment(matches[0].deployment)
-        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        deployment = fleet.snapshot.require_deployment(matches[0].deployment)
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
         snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger)
         if target not in snapshot.nodes:

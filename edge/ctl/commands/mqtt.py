@@ -32,7 +32,6 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     """
     mqtt_certificates.check_client_name(name)
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
         issued = mqtt_certificates.issue_certificate(fleet, name, folder)
     terminal.print_message(f"{issued.certificate} expires {tables.format_time(issued.expires_at)}")
     terminal.print_message(f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt")

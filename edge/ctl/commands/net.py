@@ -1,16 +1,13 @@
 """`edgectl net`: lists services and diagnoses connectivity between workloads."""
 
-from collections.abc import Mapping
-
 import click
 
-from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.net import connectivity, links, ping, services
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import findings, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
-from edge.documents import Deployment
 
 DEFAULT_SUBCOMMAND = "list"
 
@@ -42,8 +39,8 @@ def list_services(opts: GlobalOptions, name: str) -> None:
     NAME is a deployment, a workload, or the address of a service.
     """
     with open_fleet(opts.context) as fleet:
-        deployments = _fetch_deployments(fleet)
-        replicas = fleet.hub.replicas()
+        deployments = fleet.snapshot.deployments()
+        replicas = fleet.snapshot.replicas()
     rows = services.service_rows(deployments, replicas)
     matches = [row for row in rows if services.service_matches_name(row, name)]
     if name and not matches:
@@ -65,10 +62,10 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
     uses for it.
     """
     with open_fleet(opts.context) as fleet:
-        deployments = _fetch_deployments(fleet)
+        deployments = fleet.snapshot.deployments()
         ends = connectivity.resolve_client_and_service(deployments, caller, service)
-        replicas = fleet.hub.replicas()
-        nodes = fleet.hub.nodes()
+        replicas = fleet.snapshot.replicas()
+        nodes = fleet.snapshot.nodes()
         results = connectivity.check_connectivity(deployments, replicas, nodes, ends)
         callers = ping.pick_source_replicas(replicas, ends[0])
         if callers and not findings.count_problems(results) and fleet.is_key_unlocked:
@@ -90,8 +87,12 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
     uses for it. Exits with 1 if a connection fails.
     """
     with open_fleet(opts.context) as fleet:
-        ends = connectivity.resolve_client_and_service(_fetch_deployments(fleet), caller, service)
-        callers = ping.pick_source_replicas(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
+        ends = connectivity.resolve_client_and_service(
+            fleet.snapshot.deployments(), caller, service
+        )
+        callers = ping.pick_source_replicas(
+            fleet.snapshot.replicas(ends[0].partition("/")[0]), ends[0]
+        )
         if not callers:
             raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")
         results = ping.ping_service(fleet, callers, ends[1])
@@ -117,8 +118,3 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
         opts.print_result(rows, links.format_tunnels(rows))
     elif result.responses:
         terminal.print_message("no tunnels yet: devices create them once a service is deployed")
-
-
-def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:
-    fleet.refresh_keys_and_documents("deployment/")
-    return fleet.ledger.deployments

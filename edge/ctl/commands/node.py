@@ -12,8 +12,9 @@ from edge.ctl.deploy import watch
 from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -153,9 +154,9 @@ def drain(
     """
     with open_fleet(opts.context) as fleet:
         devices = _find(fleet, names)
-        fleet.fetch("deployment/")
-        rows = fleet.hub.replicas()
-        node_rows = fleet.hub.nodes()
+        fleet.snapshot.deployments()
+        rows = fleet.snapshot.replicas()
+        node_rows = fleet.snapshot.nodes()
         # A replica whose replacement is starting has two rows, of which the last counts.
         drained_last = sorted(rows, key=lambda row: row.node in names)
         snapshot = move_checks.take_snapshot(node_rows, drained_last, fleet.ledger)
@@ -209,8 +210,8 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
 
     with open_fleet(opts.context) as fleet:
         _find(fleet, names)
-        fleet.fetch("deployment/")
-        rows = {row.name: row for row in fleet.hub.nodes()}
+        fleet.snapshot.deployments()
+        rows = {row.name: row for row in fleet.snapshot.nodes()}
         for name in dict.fromkeys(names):
             for line in describe_downtime(fleet, rows[name], rows.values()):
                 terminal.print_message(line)
@@ -232,7 +233,7 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         if not yes:
             listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
-        fleet.fetch("secret/")
+        fleet.snapshot.documents("secret/", warn=False)
         identities = tuple(devices.values())
         fleet.submit(build_next_revocation_list(fleet, devices=identities))
         for name in devices:
@@ -371,8 +372,7 @@ def _describe_drain(
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
     """Return the named devices from their verified enrolment records; raise if one is unknown."""
-    fleet.refresh_keys_and_documents(*DEVICE_DOCUMENT_PREFIXES)
-    known = {device.name: device for device in approval.list_enrolled_devices(fleet.ledger)}
+    known = fleet.snapshot.devices()
     for name in names:
         if name in known:
             continue
@@ -408,11 +408,10 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     Locally verified names take precedence, so that a compromised hub cannot get the wrong device
     revoked.
     """
-    fleet.sync_trust()
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    known = fleet.ledger.names
-    rows = {row.name: row.id for row in fleet.hub.nodes() if row.name not in known}
-    members = fleet.ledger.members
+    ledger = fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
+    known = ledger.names
+    rows = {row.name: row.id for row in fleet.snapshot.nodes() if row.name not in known}
+    members = ledger.members
     unverified = {name: rows[name] for name in names if name in rows and rows[name] not in members}
     rest = tuple(name for name in names if name not in unverified)
     verified = {device.name: device.id for device in _find(fleet, rest)}

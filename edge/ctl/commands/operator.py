@@ -18,9 +18,10 @@ from edge.ctl.fleet import (
     restricted_keys,
     trust_chain,
 )
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
+from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -278,9 +279,10 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
     why = "the cleanup needs another operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.operator_public_key != key:
         try:
-            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/", "site/", "deployment/")
-            fleet.print_warnings()
-            return leftovers.find_documents_signed_by_key(fleet.ledger, key)
+            ledger = fleet.snapshot.documents(
+                *DEVICE_DOCUMENT_PREFIXES, "voters/", "site/", "deployment/"
+            )
+            return leftovers.find_documents_signed_by_key(ledger, key)
         except EdgeError as error:
             why = str(error)
     advice = "run `edgectl doctor` as a current operator"
@@ -361,8 +363,8 @@ def _list_read_only(fleet: Fleet) -> list[Operator]:
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
     """Raise if the hub or a device is too old for ``--host``; otherwise ask for confirmation."""
     if fleet.trusted_keys.hubs:
-        fleet.sync_trust()
-        trust_chain.check_host_access_supported(fleet.hub.info().schema, _devices(fleet))
+        fleet.snapshot.trusted_keys()
+        trust_chain.check_host_access_supported(fleet.snapshot.hub_info().schema, _devices(fleet))
     terminal.print_lines(
         "warning: --host: the hub and every device must run this version of Tutti or a later one,\n"
         "  including devices that have never reported or that join later. Older versions\n"
@@ -380,7 +382,7 @@ def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
     why = "listing the devices needs an operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists():
         try:
-            return fleet.hub.nodes()
+            return fleet.snapshot.nodes()
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl get nodes -o wide`"
@@ -391,7 +393,7 @@ def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
 def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
     """Fetch the fleet's newest list of trusted keys, and unlock the fleet's root key."""
     if fleet.trusted_keys.hubs:
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
     return fleet.root_key(path)
 
 

@@ -71,7 +71,7 @@ def _push_from_device(opts: GlobalOptions, node: str) -> None:
     from edge.ctl.build import device_copy  # it imports zstd
 
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
         restored = device_copy.restore_images(fleet, node)
     if opts.is_json:
         fields = ("image", "architecture", "image_id")
@@ -86,14 +86,14 @@ def _push(
     """Return the pushed workloads, and the images that their current revisions still lack."""
     from edge.ctl.build import resolution, upload  # they import zstd
 
-    fleet.refresh_keys_and_documents("deployment/")
-    nodes = fleet.hub.nodes()
+    deployments = fleet.snapshot.deployments()
+    nodes = fleet.snapshot.nodes()
     pushed = list[Workload]()
     lost = list[str]()
     for each in parsed:
         lookup = images.ManifestImages(fleet, each)
         workloads = lookup.resolve_workloads(nodes, labels)
-        before = fleet.ledger.deployments.get(each.name)
+        before = deployments.get(each.name)
         deployed = before.workloads if before else ()
         uploader = lookup.uploader or upload.ImageUploader(
             fleet,

@@ -14,6 +14,7 @@ import msgspec
 from edge import files
 from edge.ctl.commands.secret import prepare_secret_encryption, submit_secrets, yes_option
 from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.home import contexts
 from edge.ctl.options import GlobalOptions, ParsedParam, global_options
 from edge.ctl.output import tables, terminal
@@ -154,7 +155,7 @@ def mirror(
 def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
+        fleet.snapshot.documents(*ENROLMENT_PREFIXES, LOGIN_DOCUMENT_PREFIX)
         fleet.require_full_operator()  # even the names of the registries are encrypted
         rows: list[dict[str, Any]] = [
             {

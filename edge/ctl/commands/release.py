@@ -94,10 +94,10 @@ def release(  # noqa: PLR0913 - one parameter for each option
 
 
 def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
-    fleet.sync_trust()
+    fleet.snapshot.trusted_keys()
     rows = fleet.hub.revisions(name)  # the hub explains why this key may not read it
     try:
-        newest = fleet.require_deployment(name)
+        newest = fleet.snapshot.require_deployment(name)
     except CommandExit as error:
         is_listed = any(each.is_newest and not each.deleted for each in rows)
         if error.code != ExitCode.NOT_FOUND or not is_listed:
@@ -226,7 +226,11 @@ def _submit(
     try:
         fleet.submit(revision)
     except RequestError as error:
-        if error.reason == "conflict" and fleet.require_deployment(revision.name) != current.newest:
+        fleet.snapshot.refresh()
+        if (
+            error.reason == "conflict"
+            and fleet.snapshot.require_deployment(revision.name) != current.newest
+        ):
             problem = f"cannot release {revision.name}: another revision came first"
             raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the release again") from error
         raise

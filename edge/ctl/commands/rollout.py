@@ -41,7 +41,7 @@ def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout or secret rotation of NAME."""
     with open_fleet(opts.context) as fleet:
         view = _fetch_rollout(fleet, name)
-        progress = rotation.rotation_progress(name, fleet.hub.replicas(name))
+        progress = rotation.rotation_progress(name, fleet.snapshot.replicas(name))
         data_lines = [] if opts.is_json else _describe_data(fleet, view)
     lines = [*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view)]
     if progress.is_active and view.phase in {"done", "idle"}:
@@ -68,7 +68,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
     signed. With -o json, prints one line for each change.
     """
     with open_fleet(opts.context) as fleet:
-        newest = fleet.require_deployment(name)
+        newest = fleet.snapshot.require_deployment(name)
         ask: watch.PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
@@ -186,9 +186,8 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
     """Sign and submit a pause, resume, promote or abort order; raise if it would do nothing."""
     with open_fleet(opts.context) as fleet:
         fleet.require_full_operator()
-        newest = fleet.require_deployment(name)
-        fleet.fetch(f"control/{name}")
-        fleet.print_warnings()
+        newest = fleet.snapshot.require_deployment(name)
+        fleet.snapshot.documents(f"control/{name}")
         view = _fetch_rollout(fleet, name)
         is_kept = control.keeps_old_replicas(view, newest, fleet.now())
         is_unproved = control.too_few_healthy_devices(view, newest)
@@ -211,7 +210,7 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
 
 def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> PreparedDeploy:
     """Prepare a new revision of a deployment that has the content of an earlier revision."""
-    newest = fleet.require_deployment(name)
+    newest = fleet.snapshot.require_deployment(name)
     rows = fleet.hub.revisions(name)
     load = partial(old_revisions.fetch_revision, fleet, rows=rows)
     if to is None:
@@ -264,7 +263,7 @@ def _describe_data(fleet: Fleet, view: RolloutView) -> list[str]:
     from edge.ctl.deploy import data_report
 
     try:
-        deployment = fleet.require_deployment(view.name)
+        deployment = fleet.snapshot.require_deployment(view.name)
     except EdgeError:  # the status itself needs no verified revision
         return []
     lines = data_report.describe_failure(fleet, deployment, may_wait=False)

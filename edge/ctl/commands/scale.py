@@ -136,7 +136,7 @@ def start(
 def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
     """Sign the changed revision, and wait until the devices have applied it."""
     with open_fleet(opts.context) as fleet:
-        newest = fleet.require_deployment(request.target.partition("/")[0])
+        newest = fleet.snapshot.require_deployment(request.target.partition("/")[0])
         if newest not in fleet.permitted_deployments():
             problem = f"cannot {request.verb} {request.target}: it is outside your permission scope"
             raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
@@ -278,8 +278,9 @@ def _prepare(
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
         is_forced=changed.version != newest.version,
     )
+    fleet.snapshot.refresh()
     rows = planner.fetch_fleet_state(fleet, newest.name, workloads)
-    if fleet.ledger.deployments.get(newest.name) != newest:
+    if fleet.snapshot.deployments().get(newest.name) != newest:
         problem = f"cannot {request.verb} {request.target}: someone changed it meanwhile"
         raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
     # A dry run seals no secrets. Stopping needs none, so it works without access to them.

@@ -15,7 +15,6 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import (
     approval_prompt,
-    distribution,
     eligibility,
     login_recipients,
     recipients,
@@ -25,7 +24,6 @@ from edge.ctl.secrets import (
     sealed,
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
 from edge.documents import Deployment
 from edge.errors import StoreError
@@ -75,7 +73,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
         result = distributor.seal_new_value(value, deployment, short)
-        replicas = fleet.hub.replicas(owner) if deployment else ()
+        replicas = fleet.snapshot.replicas(owner) if deployment else ()
         submit_secrets(fleet, result)
         uses = recipients.secret_names(deployment) if deployment else ()
         if deployment is None:
@@ -99,7 +97,7 @@ def _unverified_deployments(fleet: Fleet) -> list[str]:
     """Return the deployments that run, but whose revisions this machine rejected."""
     rejected = (stream.partition("/") for stream in fleet.store.used_versions)
     names = {name for kind, _, name in rejected if kind == "deployment"}
-    return sorted(e for e in names - fleet.ledger.deployments.keys() if fleet.hub.replicas(e))
+    return sorted(e for e in names - fleet.ledger.deployments.keys() if fleet.snapshot.replicas(e))
 
 
 def _require_not_running(fleet: Fleet, name: str) -> None:
@@ -165,14 +163,14 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """
     owner, _ = sealed.split_secret_name(name)
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
         fleet.require_full_operator()
-        fleet.fetch(f"deployment/{owner}", f"secret/{name}/")
+        fleet.snapshot.documents(f"deployment/{owner}", f"secret/{name}/", warn=False)
         holders = removal.devices_with_value(fleet, name)
         documents = removal.build_removals(fleet, name, is_on_device=bool(holders))
         if not documents:
             raise not_found(f"there is no secret {name!r}; see `edgectl secret list`")
-        replicas = fleet.hub.replicas(owner)
+        replicas = fleet.snapshot.replicas(owner)
         running = current_revision.fetch_all_running(fleet, replicas)
         removal.require_unused(fleet, name, replicas, [e[owner] for e in running if owner in e])
         if not yes and sys.stdin.isatty():
@@ -193,10 +191,8 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 def list_secrets(opts: GlobalOptions) -> None:
     """List secrets and the devices that have them; values are never shown."""
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        distribution.fetch_devices_and_secrets(fleet)
-        fleet.fetch("deployment/")
-        fleet.print_warnings()
+        fleet.snapshot.secrets()
+        fleet.snapshot.deployments()
         rows = _rows(fleet)
     lines = []
     for row in rows:
@@ -221,11 +217,9 @@ def _content(source: str) -> bytes:
 
 def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
     """Fetch the devices and secrets from the hub, and return an object that encrypts for them."""
-    fleet.sync_trust()
-    distribution.fetch_devices_and_secrets(fleet, secrets=prefix)
-    fleet.fetch("deployment/")
-    fleet.print_warnings()
-    rows = FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
+    fleet.snapshot.secrets(prefix)
+    fleet.snapshot.deployments()
+    rows = fleet.snapshot.status()
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=yes)
     return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
 

@@ -14,7 +14,8 @@ from edge.ctl import listing
 from edge.ctl.commands import maintenance
 from edge.ctl.deploy.planning import overrides
 from edge.ctl.fleet import device_verification, prefetch
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.listing import ListCommand
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
@@ -52,7 +53,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
     prefetch.prefetch_device_list.cache_clear()  # a lab runs this repeatedly in one process
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(prefetched=prefetched)
-        fleet.sync_trust()
+        fleet.snapshot.trusted_keys()
 
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
             rows, etag = fleet.hub.list_nodes_if_changed(since, wait)
@@ -156,13 +157,12 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
     warning.
     """
     if len(rows) > device_verification.SMALL_FLEET_MAX_DEVICES:
-        fleet.fetch("revocation")
+        fleet.snapshot.documents("revocation")
     to_verify = device_verification.devices_to_verify(rows, fleet.ledger)
     if to_verify is None:
-        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     else:
-        fleet.fetch(*device_verification.device_document_names(to_verify))
-    fleet.print_warnings()
+        fleet.snapshot.documents(*device_verification.device_document_names(to_verify))
     for row in (each for each in rows if to_verify is None or each.id in to_verify):
         if row.state != "revoked" and row.id not in fleet.ledger.members:
             device = f"{row.name} ({row.id})"
@@ -173,8 +173,8 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
 
 def _print_maintenance(fleet: Fleet) -> None:
     """Print the sites that are in maintenance, because their alerts are silenced."""
-    fleet.fetch("maintenance/")
-    for line in maintenance.describe_maintenance_windows(fleet.ledger.quiet(fleet.now())):
+    windows = fleet.snapshot.documents("maintenance/").quiet(fleet.now())
+    for line in maintenance.describe_maintenance_windows(windows):
         terminal.print_message(line)
 
 
@@ -188,8 +188,8 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
 
 def _print_stopped(fleet: Fleet, name: str) -> None:
     """Print the stopped workloads of one deployment or of all, because they have no replicas."""
-    fleet.refresh_keys_and_documents(f"deployment/{name}")
-    for _, deployment in sorted(fleet.ledger.deployments.items()):
+    ledger = fleet.snapshot.documents(f"deployment/{name}")
+    for _, deployment in sorted(ledger.deployments.items()):
         stopped = [each.name for each in deployment.workloads if overrides.is_stopped(each)]
         if stopped and name in {"", deployment.name}:
             advice = f"run `edgectl start {deployment.name}` to resume"
@@ -199,11 +199,11 @@ def _print_stopped(fleet: Fleet, name: str) -> None:
 
 def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
     """Return the deployments with the hub's health counts; unverified ones without content."""
-    fleet.refresh_keys_and_documents("deployment/")
+    fleet.snapshot.refresh()  # with --watch, this runs after each change
     counts = {row.name: row for row in rows}
-    listed = {n: _deployment_row(e, counts.get(n)) for n, e in fleet.ledger.deployments.items()}
+    listed = {n: _deployment_row(e, counts.get(n)) for n, e in fleet.snapshot.deployments().items()}
     for name, row in counts.items():
-        if unverified := fleet.unverified_deployment(name):
+        if unverified := fleet.snapshot.unverified_deployment(name):
             empty = replace(unverified, workloads=())
             listed[name] = {**_deployment_row(empty, row), "verified": False}
     return [listed[name] for name in sorted(listed)]

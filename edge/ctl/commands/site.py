@@ -9,7 +9,8 @@ from edge.ctl.failover import initial_voters, voter_status, voters
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.net import dns_status
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
@@ -59,10 +60,10 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     Each device that does not answer is named, with the reason.
     """
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("site/")
-        if not any(row.site == site_name for row in fleet.hub.nodes()):
+        ledger = fleet.snapshot.documents("site/")
+        if not any(row.site == site_name for row in fleet.snapshot.nodes()):
             raise not_found(f"site {site_name!r} has no device; see `edgectl get nodes`")
-        before = fleet.ledger.newest(SiteSettings).get(site_name)
+        before = ledger.newest(SiteSettings).get(site_name)
         if is_on is not None and is_on != (before is not None and before.dns):
             document = SiteSettings(
                 fleet=fleet.context.fleet,
@@ -73,7 +74,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
                 scope=fleet.local_operator.scope.name,
             )
             fleet.submit(document)
-        settings = fleet.ledger.newest(SiteSettings).get(site_name)
+        settings = ledger.newest(SiteSettings).get(site_name)
         is_enabled = settings is not None and settings.dns
         timeout = DNS_CONFIRMATION_TIMEOUT if is_on else 0.0
         devices = _wait_for_dns_status(fleet, site_name, timeout) if is_enabled else []
@@ -117,12 +118,9 @@ def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:
 
 
 def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
-    fleet.sync_trust()
-    rows = fleet.hub.nodes()
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
-    fleet.print_warnings()
-    status = voter_status.site_voter_status(fleet.ledger, site_name, rows)
-    if not status.version and not voters.approved_site_devices(fleet.ledger, site_name):
+    ledger = fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, "voters/")
+    status = voter_status.site_voter_status(ledger, site_name, fleet.snapshot.nodes())
+    if not status.version and not voters.approved_site_devices(ledger, site_name):
         raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
     return status
 
@@ -153,7 +151,7 @@ def _change(
 
 def _document(fleet: Fleet, status: VoterStatus, change: VoterChangeRequest) -> Voters:
     ledger = fleet.ledger
-    names = voter_status.former_voter_ids(status, fleet.hub.nodes()) if status.gone else {}
+    names = voter_status.former_voter_ids(status, fleet.snapshot.nodes()) if status.gone else {}
     names |= {each.name: each.id for each in approval.list_enrolled_devices(ledger)}
     members = voters.approved_site_devices(ledger, status.site)
     before = ledger.voters.get(status.site)

@@ -10,8 +10,9 @@ import click
 from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.fleet import approval, join_command
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
 from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
@@ -105,8 +106,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
     """
     addresses = tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
         if replaced is not None:
             site = site or replaced.site
@@ -153,14 +153,14 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
     device = ledger.names.get(name, "")
     document = ledger.word_on(device)
     if document is None:
-        if any((row.name, row.state) == (name, "revoked") for row in fleet.hub.nodes()):
+        if any((row.name, row.state) == (name, "revoked") for row in fleet.snapshot.nodes()):
             return None
         raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
     if not ledger.is_revoked(device):
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
-        fleet.fetch("secret/")
+        fleet.snapshot.documents("secret/", warn=False)
         fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
         terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
         print_rotation_advice(fleet, {device})
@@ -172,8 +172,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
 def list_tokens(opts: GlobalOptions) -> None:
     """List join tokens and how often each was used."""
     with open_fleet(opts.context) as fleet:
-        _fetch_tokens(fleet)
-        fleet.print_warnings()
+        fleet.snapshot.documents(*ENROLMENT_PREFIXES)
         vouchers = sorted(fleet.hub.list_join_tokens(), key=lambda each: each.id)
     data = [
         {"id": each.id, "state": _state(fleet, each), **tables.pick_fields(each, TOKEN_FIELDS)}
@@ -193,7 +192,7 @@ def list_tokens(opts: GlobalOptions) -> None:
 def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
     """Revoke token ID and every device that joined with it."""
     with open_fleet(opts.context) as fleet:
-        _fetch_tokens(fleet)
+        fleet.snapshot.documents(*ENROLMENT_PREFIXES)
         # Include a token that is not trusted here: the hub still accepts its devices.
         matches = [each for each in fleet.hub.list_join_tokens() if each.id == identity]
         if not matches and identity not in fleet.ledger.vouchers:
@@ -202,7 +201,7 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and the {devices} it admitted?", abort=True, err=True)
-        fleet.fetch("secret/")
+        fleet.snapshot.documents("secret/", warn=False)
         admitted = _admitted_devices(fleet, identity)
         fleet.submit(build_next_revocation_list(fleet, vouchers=(identity,)))
         terminal.print_message(f"revoked token {identity} and {devices}")
@@ -211,7 +210,7 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
 
 def _admitted_devices(fleet: Fleet, identity: str) -> set[str]:
     """Return the IDs of the devices that joined with a token, even if it cannot be verified."""
-    rejected = (each.document for each in fleet.rejected.values())
+    rejected = (each.document for each in fleet.snapshot.rejected.values())
     members = (*(each.member for each in fleet.ledger.members.values()), *rejected)
     return {e.device for e in members if isinstance(e, Member) and e.voucher == identity}
 
@@ -236,11 +235,6 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
         advice = "copy the package to /var/lib/tutti-hub/packages, or use matching releases"
         raise ConfigError(f"{problem} (has: {', '.join(on_hub) or 'none'}); {advice}")
     return known
-
-
-def _fetch_tokens(fleet: Fleet) -> None:
-    fleet.sync_trust()
-    fleet.fetch("voucher/", "revocation", "member/")
 
 
 def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]) -> JoinFile:

@@ -156,10 +156,10 @@ def watch_upgrade(opts: GlobalOptions, timeout: float | None) -> None:
     signed. With -o json, prints one line for each change.
     """
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents(STREAM)
-        if fleet.ledger.upgrade is None:
+        ledger = fleet.snapshot.documents(STREAM)
+        if ledger.upgrade is None:
             raise not_found("cannot find a valid upgrade; start one with `edgectl upgrade`")
-        _watch(fleet, fleet.ledger.upgrade, timeout, opts)
+        _watch(fleet, ledger.upgrade, timeout, opts)
 
 
 @upgrade.command()

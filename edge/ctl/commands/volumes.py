@@ -198,11 +198,10 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
         row = volumes.find_volume(listing, wanted)
-        hub = fleet.hub
-        replicas = hub.replicas()
+        replicas = fleet.snapshot.replicas()
         effective, _ = current_revision.fetch_all_running(fleet, replicas)
         left = volumes.volumes_of_moved_replicas(
-            listing, hub.nodes(), replicas, fleet.ledger, effective
+            listing, fleet.snapshot.nodes(), replicas, fleet.ledger, effective
         )
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:

@@ -12,7 +12,8 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import submission, watch
 from edge.ctl.deploy.planning import planner, reattach
 from edge.ctl.deploy.planning.planner import PreparedDeploy
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
@@ -20,7 +21,6 @@ from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.rollout.promotion_progress import PromotionTracker
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes
 from edge.documents import Deployment
@@ -57,9 +57,9 @@ def fetch_volume_revision(
     fleet: Fleet, volume: VolumeRequest, node: str
 ) -> tuple[Deployment, FleetStatus]:
     """Return the revision that uses a volume at the site of ``node``, and the fleet's status."""
-    newest = fleet.require_deployment(volume.deployment)
-    revisions = current_revision.fetch_running(fleet, newest, fleet.hub.replicas(newest.name))
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    newest = fleet.snapshot.require_deployment(volume.deployment)
+    revisions = current_revision.fetch_running(fleet, newest, fleet.snapshot.replicas(newest.name))
+    fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     workloads = [each for revision in revisions for each in revision.workloads]
     status = planner.fetch_fleet_state(fleet, newest.name, workloads)
     sites = {row.site for row in status.nodes if row.name == node}

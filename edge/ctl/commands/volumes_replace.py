@@ -11,12 +11,12 @@ from edge.ctl.commands import volumes_promote
 from edge.ctl.commands.volumes_promote import PreparedPromotion
 from edge.ctl.deploy.planning import reattach
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import backups, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.rollout.promotion_progress import PromotionTracker
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow
 from edge.errors import EdgeError

@@ -37,9 +37,8 @@ def why(opts: GlobalOptions, name: str) -> None:
 
 def _find_missing_labels(fleet: Fleet, name: str) -> list[MissingLabel]:
     """Return the missing labels that concern the named device, deployment or workload."""
-    fleet.refresh_keys_and_documents("deployment/")
-    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
-    deployments = fleet.ledger.deployments.values()
+    views = device_rows.scheduler_views(fleet.snapshot.nodes(), fleet.ledger)
+    deployments = fleet.snapshot.deployments().values()
     if named := [each for each in views if each.name == name]:
         return list(find_missing_labels(deployments, named))
     return [
@@ -51,7 +50,9 @@ def _find_missing_labels(fleet: Fleet, name: str) -> list[MissingLabel]:
 
 def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield an explanation for each replica that matches the name."""
-    rows = [row for row in fleet.hub.replicas() if explanations.replica_matches_name(row, name)]
+    rows = [
+        row for row in fleet.snapshot.replicas() if explanations.replica_matches_name(row, name)
+    ]
     for deployment in sorted({row.deployment for row in rows}):
         events = list(fleet.hub.events(about={"deployment": deployment}).events)
         own_rows = [row for row in rows if row.deployment == deployment]
@@ -78,9 +79,9 @@ def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield the explanation for the device with this name, if there is one."""
-    rows = [row for row in fleet.hub.nodes() if row.name == name]
+    rows = [row for row in fleet.snapshot.nodes() if row.name == name]
     if rows:
-        replicas = fleet.hub.replicas()
+        replicas = fleet.snapshot.replicas()
         refused = _refusals(fleet, rows[0], replicas)
         events = fleet.hub.events(about={"node": name}).events
         yield explanations.explain_device(rows[0], replicas, refused, events)
@@ -88,9 +89,8 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
     """Map each workload that is not on this device to the scheduler's reason for that."""
-    fleet.refresh_keys_and_documents("deployment/")
     views = device_rows.scheduler_views((row,), fleet.ledger)
-    deployments = fleet.ledger.deployments.values()
+    deployments = fleet.snapshot.deployments().values()
     if not views:
         return {}
     return explanations.scheduling_rejection_reasons(views[0], deployments, replicas)

@@ -36,11 +36,11 @@ from edge.ctl.deploy.previews import job_timeouts, seed_plan
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.ctl.output import terminal
 from edge.ctl.secrets import eligibility, handover, rotation
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.folders import FolderContents
@@ -319,7 +319,7 @@ def prepare_from_request(
     moved = handover.describe(fleet, draft.deployment, rows.replicas)
     limited = job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
     warnings = (*moved, *fitted, *replaced, *stopped, *unable, *limited, *draft.plan.warnings)
-    if rejected := fleet.unverified_deployment(request.name):
+    if rejected := fleet.snapshot.unverified_deployment(request.name):
         warnings = (*unverified.replacement_warnings(rejected, draft.deployment), *warnings)
     plan = replace(_with_undeliverable(draft, rows.nodes), warnings=(*undecided, *warnings))
     if request.is_compose:
@@ -347,7 +347,7 @@ def _keep_releases_and_scope(
 
     A dry run returns the problems instead, so that the user can review the differences.
     """
-    rejected = fleet.unverified_deployment(request.name)
+    rejected = fleet.snapshot.unverified_deployment(request.name)
     problems = []
     if request.origins or (rejected and rejected.origins):
         from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
@@ -505,7 +505,7 @@ def _outdated_machines(
         ((workload_of(slot), node) for slot, node in placed.items()),
         is_together=request.together,
     )
-    is_hub_old = fleet.hub.info().schema < downgrade.COMPOSE_SCHEMA
+    is_hub_old = fleet.snapshot.hub_info().schema < downgrade.COMPOSE_SCHEMA
     return ["the hub", *machines] if is_hub_old else machines
 
 
@@ -559,7 +559,7 @@ def _changed_secrets(fleet: Fleet, request: DeployRequest, *, is_dry: bool) -> t
     """
     used = {name for workload in request.workloads for name in workload.secrets}
     given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
-    sealed = sorted(given.keys() & fleet.boxes.keys())
+    sealed = sorted(given.keys() & fleet.snapshot.boxes.keys())
     if not sealed:
         return ()
     if is_dry and not fleet.is_key_unlocked:
@@ -569,7 +569,7 @@ def _changed_secrets(fleet: Fleet, request: DeployRequest, *, is_dry: bool) -> t
     changed = []
     for name in sealed:
         with suppress(TrustError):  # deploy sets a value that it cannot open again
-            box = fleet.boxes[name]
+            box = fleet.snapshot.boxes[name]
             opener = fleet.operator_key.opener
             if trust.open_secret(box, opener, fleet.ledger) == given[name]:
                 continue

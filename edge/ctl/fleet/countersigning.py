@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from edge import trust
 from edge.ctl.fleet import leftovers, rejections
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import tables
 from edge.documents import (
     Control,
@@ -115,7 +116,7 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
     """Fetch documents without changing what this machine trusts; none if no operator has lapsed."""
     if not succession.has_lapsed_operator(fleet.ledger, fleet.now()):
         return Review(ledger=fleet.ledger, verdicts={}, missed_deletions={})
-    fleet.sync_restricted_keys()  # a rollout command can be for a deploy key's revision
+    fleet.snapshot.restricted_keys()  # a rollout command can be for a deploy key's revision
     ledger = copy.deepcopy(fleet.ledger)
     verdicts = {}
     everyone = (replace(e, expires_at=authority.TIMESTAMP_MAX) for e in ledger.operators.values())
@@ -127,7 +128,7 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
                 ledger.record(verdict)
                 verdicts[verdict.document.stream] = verdict
     ledger.trust = fleet.trusted_keys
-    reported = ((e.name, e.held.items()) for e in fleet.hub.nodes() if e.state != "revoked")
+    reported = ((e.name, e.held.items()) for e in fleet.snapshot.nodes() if e.state != "revoked")
     missed = succession.missed_deletions(ledger, reported, fleet.now())
     return Review(ledger=ledger, verdicts=verdicts, missed_deletions=missed)
 
@@ -144,9 +145,9 @@ def complete_review(fleet: Fleet) -> Review:
 def is_deletion_unfinished(fleet: Fleet, name: str) -> bool:
     """Return whether a device still reports a deployment that was deleted."""
     stream = f"deployment/{name}"
-    if not (fleet.ledger.head(stream) or stream in fleet.rejected):
+    if not (fleet.ledger.head(stream) or stream in fleet.snapshot.rejected):
         return False
-    if fleet.hub.replicas(name):
+    if fleet.snapshot.replicas(name):
         return True
     return name in fetch_for_review(fleet, (stream,)).missed_deletions
 

@@ -1,12 +1,13 @@
 """edgectl's handle on a fleet: one context with its trust store, hub client and keys.
 
 Each part is opened on first use, so reading needs no key and listing contexts needs no connection.
-Documents from the hub are verified as on a device. Rejected ones are skipped with a warning.
+What the hub knows is read through `Fleet.snapshot`.
 """
 
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from ssl import SSLContext
 from typing import Self
@@ -15,10 +16,10 @@ from msgspec import Struct, field, structs
 
 from edge import audit, documents, tls, trust
 from edge.api.hub import Result
-from edge.ctl.fleet import approval, bootstrap, log_tails, missed_handovers, rejections
+from edge.ctl.fleet import approval, bootstrap, log_tails, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.prefetch import PrefetchedRequests
-from edge.ctl.fleet.rejections import Rejection
+from edge.ctl.fleet.snapshot import Snapshot
 from edge.ctl.home import agent, contexts, credentials, keys, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.credentials import Credential
@@ -28,14 +29,14 @@ from edge.ctl.hub import api, http_client, session
 from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.session import CachedSession
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.interface import UserInterface
 from edge.documents import (
     Deployment,
     Document,
     Node,
     Operator,
     RestrictedKey,
-    Secret,
     Tombstone,
     Trust,
     schemas,
@@ -48,24 +49,17 @@ ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
-DEVICE_DOCUMENT_PREFIXES = ("voucher/", "revocation", "member/", "node/")
-MAX_WARNINGS_SHOWN = 5
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
 
-class Fleet(Struct, kw_only=True):
+class Fleet(Struct, kw_only=True, dict=True):
     """A handle on one fleet, through which commands read, sign and submit documents."""
 
     name: str
     context: Context
     folder: Path
     store: TrustStore
-    problems: list[str] = field(default_factory=list)
-    """Warnings about documents from the hub that were rejected or are missing."""
-    rejected: dict[str, Rejection] = field(default_factory=dict)
-    """Document name → why the hub's newest version failed verification."""
-    boxes: dict[str, Secret] = field(default_factory=dict)
-    """Secret name → the copy of the secret that is encrypted for this machine's operator."""
+    ui: UserInterface = terminal
     credential: Credential | None = None
     """The key from an environment variable, which replaces the context and its key file."""
     requested_scope: str | None = None
@@ -90,6 +84,11 @@ class Fleet(Struct, kw_only=True):
         if not self.store.is_saved:
             self.store.save()
         self.store.save_completion_names()
+
+    @cached_property
+    def snapshot(self) -> Snapshot:
+        """Return the fleet's documents and status, which are fetched on demand."""
+        return Snapshot(self, self.store, self.ui.print_message)
 
     @property
     def ledger(self) -> Ledger:
@@ -192,9 +191,7 @@ class Fleet(Struct, kw_only=True):
         public = self.operator_public_key
         if not self.trusted_keys.hubs or any(e.key == public for e in self.trusted_keys.operators):
             return None
-        if public not in self.ledger.restricted_keys:
-            self.sync_restricted_keys()
-        return self.ledger.restricted_keys.get(public)
+        return self.snapshot.restricted_keys().get(public)
 
     def require_full_operator(self) -> None:
         """Raise if this machine has only a deploy key or a read-only operator's key."""
@@ -209,7 +206,7 @@ class Fleet(Struct, kw_only=True):
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
         """Return the next version of a device's settings, which leaves its approval as it is."""
         node = self.next_device_approval(device)
-        rejected = rejections.unverified_document(node.stream, self.rejected, self.ledger)
+        rejected = rejections.unverified_document(node.stream, self.snapshot.rejected, self.ledger)
         unverified = rejected if isinstance(rejected, Node) else None
         signer = self.operator_public_key
         return approval.with_unchanged_approval(node, self.ledger, signer, unverified)
@@ -267,18 +264,6 @@ class Fleet(Struct, kw_only=True):
         """Return this machine's clock, seconds since the epoch."""
         return time.time()
 
-    def sync_trust(self) -> None:
-        """Fetch updates to the fleet's trusted-key list; raise `TrustError` for a forgery."""
-        updates = self.hub.get_trusted_key_updates(self.trusted_keys.version)
-        self.verify_and_store_trusted_keys(updates)
-
-    def sync_restricted_keys(self) -> None:
-        """Fetch the list of deploy keys and read-only operators."""
-        for data in self.hub.get_restricted_keys():
-            verdict = self.store.verify_and_store_document(data, self.now())
-            if isinstance(verdict, Refused):
-                self._add_warnings([self._record_rejection(data, verdict)])
-
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
         for data in newer:
@@ -302,42 +287,6 @@ class Fleet(Struct, kw_only=True):
     def _signed_url(self) -> str:
         return next((hub.url for hub in self.trusted_keys.hubs), "")
 
-    def fetch(self, *prefixes: str) -> None:
-        """Fetch and verify the newest signed documents with these name prefixes, in order."""
-        for prefix in prefixes:
-            self._add_warnings(self._verify_listing(prefix))
-            for stream in self.store.documents_missing_from_hub(prefix):
-                problem = f"the hub no longer has {stream}, which this machine saw earlier"
-                cause = "the hub was restored from a backup, or is hiding the document"
-                self.problems.append(f"{problem}: {cause}")
-
-    def refresh_keys_and_documents(self, *prefixes: str) -> None:
-        """Fetch the trusted keys and the named documents, and warn about rejected ones."""
-        self.sync_trust()
-        self.fetch(*prefixes)
-        self.print_warnings()
-
-    def require_deployment(self, name: str) -> Deployment:
-        """Fetch and return a deployment's newest verified revision; raise if there is none."""
-        self.sync_trust()
-        self.fetch(f"deployment/{name}")
-        if revision := self.unverified_deployment(name):
-            problem = f"deployment {name!r} exists, but revision {revision.version} cannot be"
-            why = rejections.explain_rejection(self.rejected[revision.stream])
-            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} verified: {why}")
-        self.print_warnings()
-        if name not in self.ledger.deployments:
-            raise not_found(f"cannot find deployment {name!r}; see `edgectl get deployments`")
-        return self.ledger.deployments[name]
-
-    def unverified_deployment(self, name: str) -> Deployment | None:
-        """Return a fetched deployment's newest revision if it is authentic, but was rejected.
-
-        A thief may have signed it: show it or compare it, but never sign its content.
-        """
-        document = rejections.unverified_document(f"deployment/{name}", self.rejected, self.ledger)
-        return document if isinstance(document, Deployment) else None
-
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
         if not grants.is_release(document):
@@ -360,74 +309,19 @@ class Fleet(Struct, kw_only=True):
             _precheck(data, self.ledger, now, document)
         self.store.reserve_document_versions(*drafts)
         results = self.hub.submit_signed_documents(sealed)
+        self.snapshot.refresh_rows()
         if warning := approval.describe_lost_approvals(drafts, self.ledger):
-            terminal.print_message(f"warning: {warning}")
+            self.ui.print_message(f"warning: {warning}")
         for data in sealed:
             self.store.verify_and_store_document(data, now)
         self.store.save()
         return results
-
-    def print_warnings(self) -> None:
-        """Print and clear the warnings about documents that were rejected or are missing."""
-        for problem in self.problems[:MAX_WARNINGS_SHOWN]:
-            terminal.print_message(f"warning: {problem}")
-        if (more := len(self.problems) - MAX_WARNINGS_SHOWN) > 0:
-            terminal.print_message(f"warning: and {more} more similar warnings")
-        self.problems.clear()
 
     def record_in_trust_store(self, data: bytes) -> None:
         """Record a signed document in the trust store without submitting it."""
         verdict = self.store.verify_and_store_document(data, self.now())
         trust_store.require_verified_document(verdict, "the document that was just signed")
         self.store.save()
-
-    def _verify_listing(self, prefix: str) -> list[Rejection]:
-        """Verify the hub's documents with this name prefix, and return the rejected ones.
-
-        A prefetched listing can be older than what a parallel command has saved in the trust store
-        since. So a listing that looks outdated is requested once more.
-        """
-
-        def verify_all() -> list[Rejection]:
-            return list(filter(None, map(self._verify, self.hub.list_signed_documents(prefix))))
-
-        rejected_before = dict(self.rejected)
-        versions_before = dict(self.store.used_versions)
-        rejected = verify_all()
-        is_outdated = any(each.verdict.reason == "rolled-back" for each in rejected)
-        if not (is_outdated or self.store.documents_missing_from_hub(prefix)):
-            return rejected
-        self.rejected = rejected_before
-        self.store.used_versions = versions_before
-        return verify_all()
-
-    def _verify(self, data: bytes) -> Rejection | None:
-        verify = missed_handovers.verify_after_catching_up
-        verdict = verify(self.store, self.hub, data, self.now())
-        if isinstance(verdict, Refused) and verdict.kind == "deployment":
-            self.sync_restricted_keys()  # only a release needs them, so most deploys save a request
-            verdict = verify(self.store, self.hub, data, self.now())
-        if isinstance(verdict, Refused):
-            return self._record_rejection(data, verdict)
-        box = verdict.document
-        if isinstance(box, Secret) and box.recipient == f"operator:{self.operator_public_key}":
-            self.boxes[box.name] = box
-            if box.is_removed:
-                del self.boxes[box.name]
-        return None
-
-    def _record_rejection(self, data: bytes, verdict: Refused) -> Rejection:
-        self.store.record_rejected_document(data)
-        rejection = rejections.examine_rejection(data, verdict, self.ledger)
-        if rejection.document is not None:
-            self.rejected[rejection.document.stream] = rejection
-        return rejection
-
-    def _add_warnings(self, rejected: Iterable[Rejection]) -> None:
-        for rejection in rejected:
-            warning = rejections.format_warning(rejection, self.rejected, self.ledger, self.now())
-            if warning and warning not in self.problems:
-                self.problems.append(warning)
 
     @property
     def operator_public_key(self) -> str:
@@ -446,7 +340,7 @@ class Fleet(Struct, kw_only=True):
             self.verify_and_store_trusted_keys(updates)
         if self.trusted_keys.ca == before.ca:
             return None
-        terminal.print_message("note: the fleet's root key has approved a new CA for the hub")
+        self.ui.print_message("note: the fleet's root key has approved a new CA for the hub")
         self._tls = tls.client_context(self.trusted_keys.ca.encode())
         self._spare.clear()
         self.hub.replace_credentials(self._credentials())

@@ -40,7 +40,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
     subject = READ_ONLY_CLIENT_PREFIX + name
     seed = secrets.token_bytes(sealing.SEED_BYTES)
     stream = f"certificate/{subject}"
-    fleet.fetch(stream)
+    fleet.snapshot.documents(stream, warn=False)
     _warn_of_lost_request(fleet, name, stream)
     request = CertificateRequest(
         fleet=fleet.context.fleet,
@@ -64,7 +64,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
 
 def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest version of a signed document, unverified and possibly stale."""
-    for data in fleet.hub.list_signed_documents(stream):
+    for data in fleet.hub.list_signed_documents(stream, warn=False):
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)
         if document.stream == stream:

@@ -15,8 +15,8 @@ from edge.errors import ConfigError
 def fetch_keys(fleet: Fleet, role: KeyRole) -> dict[str, RestrictedKey]:
     """Return the keys of one role by name, without removed ones."""
     if fleet.trusted_keys.hubs:
-        fleet.sync_trust()
-        fleet.sync_restricted_keys()
+        fleet.snapshot.trusted_keys()
+        fleet.snapshot.restricted_keys()
     keys = sorted(fleet.ledger.restricted_keys.values(), key=lambda each: each.name)
     return {each.name: each for each in keys if each.role == role and not each.is_removed}
 

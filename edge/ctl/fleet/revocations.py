@@ -44,7 +44,7 @@ def _adopt_rejected_list(fleet: Fleet) -> None:
 def _confirm(fleet: Fleet, document: Revocation) -> None:
     """Ask even with `--yes`: a stolen key and a hostile hub could add or omit entries."""
     terminal.print_message("a key that is no longer trusted signed the hub's revocation list:")
-    listed = {row.id: f"the hub calls it {row.name}" for row in fleet.hub.nodes()}
+    listed = {row.id: f"the hub calls it {row.name}" for row in fleet.snapshot.nodes()}
     for device in document.devices:
         enrolled = fleet.ledger.members.get(device)
         name = enrolled.member.name if enrolled else listed.get(device, "name unknown")

@@ -4,6 +4,8 @@ Control characters are removed first (`edge.text_utils`). The formatters of JSON
 escape them beforehand, so that no value changes.
 """
 
+import sys
+
 import click
 
 from edge.errors import StoreError
@@ -41,3 +43,13 @@ def print_lines(text: str) -> None:
     """Print a multi-line message to stderr. Untrusted text must use `print_message` instead."""
     for line in text.split("\n"):
         print_message(line)
+
+
+def is_interactive() -> bool:
+    """Return whether somebody is there to answer questions."""
+    return sys.stdin.isatty()
+
+
+def confirm(question: str, *, abort: bool = False) -> bool:
+    """Ask a yes-or-no question; with ``abort``, a no ends the command."""
+    return click.confirm(question, abort=abort, err=True)

@@ -63,9 +63,8 @@ def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> No
     newest = current.newest
     if current.is_done or current.is_rolled_back:
         return
-    fleet.fetch(f"control/{newest.name}")
-    replicas = fleet.hub.replicas(newest.name)
-    control = fleet.ledger.controls.get(newest.name)
+    replicas = fleet.snapshot.replicas(newest.name)
+    control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
     if (
         wave_resolution.rollback_target(newest, replicas, control, current.rollout)
         == newest.version
@@ -95,8 +94,9 @@ def submit_as_operator(
         apply_rollout=apply_rollout,
         is_forced=True,
     )
+    fleet.snapshot.refresh()
     rows = planner.fetch_fleet_state(fleet, newest.name, request.workloads)
-    if fleet.ledger.deployments.get(newest.name) != newest:
+    if fleet.snapshot.deployments().get(newest.name) != newest:
         problem = f"cannot sign {newest.name}: someone changed it meanwhile"
         raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
     draft = planner.prepare_deploy(fleet, request, rows, is_dry=False)

@@ -12,7 +12,7 @@ import msgspec
 from edge import audit
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import rejections
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
 from edge.documents import Command, Member
@@ -80,14 +80,9 @@ def verify_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
     fleet.require_full_operator()
     if fleet.ledger.member_named(node) is None:
-        known = fleet.ledger.names.get(node)
-        if known is None:
-            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
-        else:
-            fleet.fetch("voucher/", "revocation", f"member/{known}")
-        fleet.print_warnings()
+        fleet.snapshot.fetch_enrolment(node)
     enrolled = fleet.ledger.member_named(node)
-    if token := rejections.lapsed_enrolments(fleet.rejected, fleet.ledger).get(node):
+    if token := rejections.lapsed_enrolments(fleet.snapshot.rejected, fleet.ledger).get(node):
         raise not_found(f"cannot verify device {node!r}: {rejections.explain_rejection(token)}")
     if enrolled is None:
         raise not_found(f"cannot find a device {node!r}; see `edgectl get nodes`")

@@ -39,11 +39,10 @@ def find_holders(
     fleet: Fleet, volume: VolumeRequest, node: str, revision: Deployment | None = None
 ) -> tuple[DataHolder, ...]:
     """Return the devices at the site of ``node`` with the original, a complete copy or a hold."""
-    fleet.fetch("deployment/")
-    deployment = revision or fleet.ledger.deployments.get(volume.deployment)
+    deployment = revision or fleet.snapshot.deployments().get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
     unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
-    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
+    views = device_rows.scheduler_views(fleet.snapshot.nodes(), fleet.ledger)
     sites = {view.site for view in views if view.name == node}
     return tuple(
         DataHolder(

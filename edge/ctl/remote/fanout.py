@@ -42,7 +42,7 @@ def devices_in_query_order(rows: Iterable[NodeRow]) -> tuple[str, ...]:
 def fetch_device_status_reports(fleet: Fleet, named: Collection[str]) -> FanoutResult:
     """Return the status report of each named device, or of up to `DEVICES_MAX` devices."""
     skipped: dict[str, str] = {}
-    names = tuple(named) or devices_in_query_order(fleet.hub.nodes())
+    names = tuple(named) or devices_in_query_order(fleet.snapshot.nodes())
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
         skipped["the others"] = f"{more} were not queried; name the devices that you need"

@@ -39,7 +39,7 @@ def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) ->
     workloads = {(d.name, each.name): each for d in deployments for each in d.workloads}
     image_volumes = {each.slot for each in node.volumes or () if each.from_image}
     old = [e.name for e in rows if e.site == node.site and 0 < e.schema < DOWNTIME_SCHEMA]
-    replicas = fleet.hub.replicas()
+    replicas = fleet.snapshot.replicas()
     obstacles = _find_obstacles(fleet, node, rows, replicas)
     for row in replicas:
         workload = workloads.get((row.deployment, row.workload))

@@ -47,7 +47,7 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
 
 def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
     """Return the volumes of these devices, or of all devices that the operator may access."""
-    fleet.refresh_keys_and_documents("deployment/")
+    fleet.snapshot.deployments()
     fleet.require_full_operator()
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
@@ -191,7 +191,7 @@ def locate_volume_or_copies(fleet: Fleet, name: str) -> tuple[VolumeRequest, str
     volume, node = parse_reference(name)
     if not node:
         rows = [find_volume(list_volumes(fleet, (), has_sizes=False), volume)]
-    elif any(row.name == node and row.data for row in fleet.hub.nodes()):
+    elif any(row.name == node and row.data for row in fleet.snapshot.nodes()):
         rows = rows_for_volume(list_volumes(fleet, (node,), has_sizes=False).volumes, volume)
     else:
         rows = []  # the device has no copies, so a remote call is saved

@@ -29,8 +29,7 @@ def fetch_revision(
 
     ``rows`` is the hub's list of stored revisions.
     """
-    if not fleet.ledger.restricted_keys:
-        fleet.sync_restricted_keys()
+    fleet.snapshot.restricted_keys()
     between = sorted(row.version for row in rows if number <= row.version < newest.version)
     documents = (fleet.hub.revision(newest.name, each) for each in reversed(between))
     revision = verify_revision_chain(newest, documents, fleet.ledger, fleet.now())
@@ -43,9 +42,7 @@ def fetch_revision(
 def fetch_history(fleet: Fleet, name: str, rows: Sequence[Revision]) -> Iterator[Deployment]:
     """Yield a deployment's revisions, newest first, as far back as they can be verified."""
     with suppress(RequestError, TrustError):
-        fleet.sync_trust()
-        fleet.fetch(f"deployment/{name}")
-        revision = fleet.ledger.deployments.get(name)
+        revision = fleet.snapshot.deployment(name)
         for number in sorted((row.version for row in rows if not row.deleted), reverse=True):
             if revision is not None and number <= revision.version:
                 revision = fetch_revision(fleet, revision, number, rows)
@@ -56,8 +53,8 @@ def fetch_signed_revisions(
     fleet: Fleet, name: str, rows: Iterable[Revision]
 ) -> Iterator[tuple[RevisionDocument, str]]:
     """Yield the revisions whose signatures are authentic, each with the names of its signers."""
-    fleet.sync_trust()
-    fleet.sync_restricted_keys()
+    fleet.snapshot.trusted_keys()
+    fleet.snapshot.restricted_keys()
     ledger = replace(fleet.ledger, heads={})
     names = {key: each.title for key, each in ledger.restricted_keys.items()}
     names |= {key: each.name for key, each in ledger.operators.items()}

@@ -13,10 +13,11 @@ import click
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
+from edge.ctl.secrets.eligibility import ApprovalPrompt
 from edge.documents import Node
 from edge.text_utils import join_truncated
 
@@ -59,8 +60,7 @@ def device_label_updates(fleet: Fleet, rows: FleetStatus, *, is_yes: bool) -> tu
     """
     if not rows.labels:
         return ()
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    known = {each.name: each for each in approval.list_enrolled_devices(fleet.ledger)}
+    known = fleet.snapshot.devices()
     if unknown := sorted(rows.labels.keys() - known.keys()):
         raise not_found(f"cannot label {join_truncated(unknown)}: there is no such device")
     wanted = rows.labels.items()

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import trust
 from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import recipients, sealed
 from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility
 from edge.ctl.secrets.sealed import PlainSecret
@@ -223,7 +223,7 @@ class SecretDistributor(Struct, kw_only=True):
         """Return a secret's newest value, by decrypting this operator's own copy."""
         fleet = self._fleet
         version = self._newest_version(name, scope)
-        box = fleet.boxes.get(name)
+        box = fleet.snapshot.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot decrypt secret {name}: its newest version was not encrypted for you"
             advice = "ask the operator who set it to run `edgectl secret sync`, or set it again"
@@ -234,17 +234,12 @@ class SecretDistributor(Struct, kw_only=True):
 
 def _require_verified_hosts(fleet: Fleet, deployment: str) -> None:
     """Raise if a deployment's devices would silently keep old secrets for lack of verification."""
-    tokens = rejections.lapsed_enrolments(fleet.rejected, fleet.ledger)
-    for row in fleet.hub.replicas(deployment) if tokens else ():
+    tokens = rejections.lapsed_enrolments(fleet.snapshot.rejected, fleet.ledger)
+    for row in fleet.snapshot.replicas(deployment) if tokens else ():
         if token := tokens.get(row.node):
             problem = f"cannot send the secrets of {deployment} to {row.node}"
             why = f"its join token cannot be verified: {rejections.explain_rejection(token)}"
             raise TrustError("unknown-voucher", f"{problem}, because {why}")
-
-
-def fetch_devices_and_secrets(fleet: Fleet, *, secrets: str = "") -> None:
-    """Fetch device documents, and the secrets whose names start with ``secrets``."""
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
 
 
 def newest_version_on_devices(fleet: Fleet, name: str) -> int:

@@ -5,17 +5,16 @@ exact keys. New devices that pass the checks in `edge.ctl.fleet.approval` are sh
 approves or declines them all together.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
-import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import trust
-from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.secrets import recipients
 from edge.ctl.secrets.recipients import RecipientCandidates
 from edge.documents import Deployment
@@ -28,20 +27,6 @@ REASON_UNTRUSTED_TOKEN = (
 
 ApprovalPrompt = Callable[[Sequence[EnrolledDevice]], bool]
 """A function that shows new devices to the user and returns whether the user approves them."""
-
-
-class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Device and replica status as the hub reports it, unsigned.
-
-    It is used only to choose among devices that are already allowed to hold a secret.
-    """
-
-    nodes: tuple[NodeRow, ...]
-    replicas: tuple[ReplicaRow, ...]
-    labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Device name → labels that this command adds before replicas are scheduled."""
-    voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Site → names of the quorum members (voters) that this command sets."""
 
 
 class SecretEligibility(Struct, kw_only=True):

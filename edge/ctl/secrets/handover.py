@@ -59,11 +59,6 @@ def is_handover(fleet: Fleet, deployment: Deployment) -> bool:
     return deployment.scope != _former_scope(fleet, deployment)
 
 
-def fetch_secrets(fleet: Fleet, deployment: Deployment) -> None:
-    """Fetch the secrets to hand over, which may exist even if the manifest uses none."""
-    distribution.fetch_devices_and_secrets(fleet, secrets=f"{deployment.name}/")
-
-
 def reseal_secrets(
     distributor: SecretDistributor, deployment: Deployment, *, is_dry: bool
 ) -> SecretChanges:
@@ -116,14 +111,14 @@ def describe(fleet: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow
     for effect in rotation.describe_effects(deployment, users.values()):
         yield f"the secrets are encrypted again: {effect.removeprefix('warning: ')}"
     for registry in registry_logins.logins_for_deployment(fleet, deployment):
-        owner = fleet.boxes[access.login_secret_name(registry)].scope
+        owner = fleet.snapshot.boxes[access.login_secret_name(registry)].scope
         if scope not in {"", owner}:
             advice = f"the operators of {_title(scope)} need their own to look up images"
             yield f"the login for {registry} stays with {_title(owner)}; {advice}"
 
 
 def _former_scope(fleet: Fleet, deployment: Deployment) -> str:
-    rejected = fleet.unverified_deployment(deployment.name)
+    rejected = fleet.snapshot.unverified_deployment(deployment.name)
     is_chosen = fleet.requested_scope is not None and not fleet.local_operator.scope.name
     if rejected and is_chosen and rejected.scope != deployment.scope:
         return rejected.scope
@@ -152,7 +147,7 @@ def _secrets_to_move(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:
         heads = sealed.secret_versions_by_recipient(fleet.ledger, prefix + name, scope)
         return sealed.newest_secret_version(heads)
 
-    names = {each.removeprefix(prefix) for each in fleet.boxes if each.startswith(prefix)}
+    names = {each.removeprefix(prefix) for each in fleet.snapshot.boxes if each.startswith(prefix)}
     names = {each for each in names if not _is_value_lost(fleet, deployment, each)}
     names.update(recipients.secret_names(deployment))
     return tuple(e for e in sorted(names) if newest(e, former) > newest(e, deployment.scope))

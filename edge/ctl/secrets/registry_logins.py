@@ -32,7 +32,7 @@ def fetch_logins(fleet: Fleet, images: Iterable[str]) -> None:
     """Fetch the logins for these images' registries and repository prefixes."""
     prefixes = {prefix for each in images for prefix in access.credential_lookup_prefixes(each)}
     names = map(access.login_secret_name, sorted(prefixes))
-    fleet.fetch(*(f"secret/{each}/" for each in names))
+    fleet.snapshot.documents(*(f"secret/{each}/" for each in names), warn=False)
 
 
 def decrypt_logins(fleet: Fleet) -> dict[str, RegistryAccess]:
@@ -40,7 +40,7 @@ def decrypt_logins(fleet: Fleet) -> dict[str, RegistryAccess]:
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
-    names = [name for name in fleet.boxes if access.is_login_secret_name(name)]
+    names = [name for name in fleet.snapshot.boxes if access.is_login_secret_name(name)]
     logins = (_decrypt(fleet, name) for name in sorted(names))
     return {each.registry: each for each in logins if each and not each.is_logged_out}
 
@@ -50,7 +50,7 @@ def logins_for_scope(fleet: Fleet, scope: str) -> dict[str, RegistryAccess]:
     logins = decrypt_logins(fleet)
 
     def scope_of(prefix: str) -> str:
-        box = fleet.boxes.get(access.login_secret_name(prefix))
+        box = fleet.snapshot.boxes.get(access.login_secret_name(prefix))
         return box.scope if box else ""
 
     chosen = (access.select_access_for_scopes(key, [scope], logins.get, scope_of) for key in logins)
@@ -97,7 +97,9 @@ def registries_in_secrets(fleet: Fleet, secrets: Iterable[str]) -> tuple[str, ..
 def logins_for_deployment(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
     prefixes = login_recipients.registry_login_prefixes([deployment])
-    return tuple(each for each in prefixes if access.login_secret_name(each) in fleet.boxes)
+    return tuple(
+        each for each in prefixes if access.login_secret_name(each) in fleet.snapshot.boxes
+    )
 
 
 def share_registry_login(
@@ -106,7 +108,7 @@ def share_registry_login(
     """Encrypt a registry's login for the devices that may need it and have no copy."""
     fleet = distributor.holders.fleet
     name = access.login_secret_name(registry)
-    box = fleet.boxes.get(name)
+    box = fleet.snapshot.boxes.get(name)
     if box is None or fleet.local_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
@@ -166,7 +168,7 @@ def _devices(
 
 def _decrypt(fleet: Fleet, name: str) -> RegistryAccess | None:
     """Decrypt this operator's copy of a registry login; return None if that fails."""
-    box = fleet.boxes[name]
+    box = fleet.snapshot.boxes[name]
     try:
         content = trust.open_secret(box, fleet.operator_key.opener, fleet.ledger)
         return access.decode_registry_access(content)

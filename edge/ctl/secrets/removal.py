@@ -19,7 +19,7 @@ from edge.text_utils import join_truncated
 def devices_with_value(fleet: Fleet, name: str) -> list[NodeRow]:
     """Return the devices whose last report lists a value of the secret, not its removal."""
     holders = []
-    for row in fleet.hub.nodes():
+    for row in fleet.snapshot.nodes():
         stream = f"secret/{name}/{row.id}"
         if stream not in row.held:
             continue
@@ -63,7 +63,7 @@ def require_unused(
     ``running`` are the revisions of the deployment's rollout or rollback.
     """
     owner, _, short = name.partition("/")
-    newest = fleet.unverified_deployment(owner) or fleet.ledger.deployments.get(owner)
+    newest = fleet.snapshot.newest_revision(owner)
     if newest is None:
         return
     for revision in (newest, *running):

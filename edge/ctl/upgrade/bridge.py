@@ -54,8 +54,8 @@ def next_batch(devices: Sequence[NodeRow], size: int) -> list[NodeRow]:
 
 def remove_jobs(fleet: Fleet, nodes: Collection[str]) -> None:
     """Delete the deployment, and its volume on the devices ``nodes``."""
-    fleet.refresh_keys_and_documents(f"deployment/{DEPLOYMENT}")
-    if DEPLOYMENT not in fleet.ledger.deployments:
+    fleet.snapshot.refresh()
+    if fleet.snapshot.deployment(DEPLOYMENT) is None:
         return
     tombstone = fleet.build_deployment_tombstone(DEPLOYMENT)
     fleet.submit(tombstone)
@@ -98,6 +98,7 @@ class Bridge(Struct, kw_only=True):
     def _deploy(self, image: str, sites: Collection[str]) -> None:
         text = bridge_jobs.render_manifest(DEPLOYMENT, self.order, image, sites)
         parsed = manifest.parse(text, file="--bridge-image")
+        self.fleet.snapshot.refresh()  # building the release takes minutes
         draft = manifests.prepare_from_manifest(self.fleet, parsed, DEFAULT_COMPOSE_OPTIONS)
         submission.check_schedulable(draft, allow_unplaced=False)
         submission.sign_and_submit_deploy(self.fleet, draft)

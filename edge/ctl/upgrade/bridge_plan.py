@@ -73,7 +73,7 @@ def bridge_fleet(
         confirm("Start?", is_yes=options.is_yes)
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
-        plan.check_hub_version(fleet.hub.info(), [built.release])
+        plan.check_hub_version(fleet.snapshot.hub_info(), [built.release])
         order = BridgeOrder(
             release=built.release,
             healthy_for=rollout.healthy_for,

@@ -36,7 +36,7 @@ class UpgradeSession:
     def __init__(self, fleet: Fleet) -> None:
         """Fetch the state; raise unless the hub has upgrades and this operator may sign one."""
         self.fleet = fleet
-        fleet.refresh_keys_and_documents(STREAM)
+        fleet.snapshot.documents(STREAM)
         if not authority.is_fleet_wide_scope(fleet.local_operator.scope):
             problem = "cannot sign an upgrade: only a fleet-wide operator may upgrade devices"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
@@ -44,7 +44,7 @@ class UpgradeSession:
         self.before = fleet.ledger.upgrade
         self.trusted = self.before if authority.is_upgrade_authorised(fleet.ledger) else None
         """None if its signer was removed: no release of it may then be signed again unseen."""
-        self.nodes = [each for each in fleet.hub.nodes() if each.state not in OUTSIDE_STATES]
+        self.nodes = [each for each in fleet.snapshot.nodes() if each.state not in OUTSIDE_STATES]
 
     def require_upgrade(self) -> Upgrade:
         """Return the newest upgrade; raise if there is none."""
@@ -64,7 +64,7 @@ class UpgradeSession:
             for line in plan.format_left_out(self._left_out(offered)):
                 terminal.print_message(line)
             raise ConfigError("cannot upgrade: no device can take a release; nothing was signed")
-        plan.check_hub_version(self.fleet.hub.info(), usable)
+        plan.check_hub_version(self.fleet.snapshot.hub_info(), usable)
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
         is_new = orders.needs_signature(usable, self.before, self.progress, sum(map(len, groups)))
         is_new |= bool(self.progress.target) and not self.trusted  # devices refuse that upgrade
@@ -90,12 +90,12 @@ class UpgradeSession:
         plans = tuple(self._plan_release(each, local) for each in upgrade.releases)
         changing = {name for each in plans for name in each.devices}
         rebooting = {name for each in plans if each.reboots for name in each.devices}
-        fleet.refresh_keys_and_documents("deployment/", "voters/")
+        ledger = fleet.snapshot.documents("deployment/", "voters/")
         state = RebootInput(
             nodes=self.nodes,
-            replicas=fleet.hub.replicas(),
-            deployments=fleet.ledger.deployments,
-            voters=fleet.ledger.voters,
+            replicas=fleet.snapshot.replicas(),
+            deployments=ledger.deployments,
+            voters=ledger.voters,
         )
         return UpgradePlan(
             target=upgrade.target,

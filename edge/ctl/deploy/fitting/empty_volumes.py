@@ -2,8 +2,8 @@
 
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output.exits import CommandExit
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.errors import EdgeError
 
 

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.deploy.planning.planner import DeployRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
-from edge.ctl.secrets.eligibility import FleetStatus
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.model import Workload
 
 
@@ -24,11 +24,10 @@ def with_host_labels(
     named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
     if not named or fleet.local_operator.scope.name:
         return rows
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     seen = fleet.store.first_seen
     now = fleet.now()
     labels = dict(rows.labels)
-    for device in approval.list_enrolled_devices(fleet.ledger):
+    for device in fleet.snapshot.devices().values():
         if device.name not in named or NODE_LABEL in device.labels:
             continue
         if device.node is not None or (

@@ -22,7 +22,7 @@ def with_released_images(fleet: Fleet, request: DeployRequest) -> tuple[DeployRe
     An unverified release cannot be kept. The second result then explains that, and is otherwise "".
     """
     _check_deploy_keys(fleet, request)
-    rejected = fleet.unverified_deployment(request.name)
+    rejected = fleet.snapshot.unverified_deployment(request.name)
     newest = rejected or fleet.ledger.deployments.get(request.name)
     if newest is None or not newest.origins or request.is_as_written:
         return request, ""

@@ -1,6 +1,6 @@
 """Looks up the reading (`edge.ctl.compose.readings`) that a deployment was deployed with."""
 
-from functools import cache, partial
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -11,17 +11,10 @@ from edge.ctl.fleet.fleet import Fleet
 
 def with_lookup(fleet: Fleet, options: ComposeOptions) -> ComposeOptions:
     """Return options that read a Compose file as its deployment in this fleet was read."""
-    return replace(options, deployed_reading=cache(partial(fetch_reading, fleet)))
-
-
-def fetch_reading(fleet: Fleet, name: str) -> str:
-    """Fetch a deployment, and return its reading."""
-    fleet.sync_trust()
-    fleet.fetch(f"deployment/{name}")
-    return newest_reading(fleet, name)
+    return replace(options, deployed_reading=partial(newest_reading, fleet))
 
 
 def newest_reading(fleet: Fleet, name: str) -> str:
     """Return the reading of the newest revision, even if its signer's key has lapsed."""
-    newest = fleet.unverified_deployment(name) or fleet.ledger.deployments.get(name)
+    newest = fleet.snapshot.newest_revision(name)
     return readings.revision_reading(newest.workloads if newest else ())

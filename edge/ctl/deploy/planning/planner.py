@@ -27,11 +27,12 @@ from edge.ctl.deploy.previews.plan import (
 from edge.ctl.failover import initial_voters
 from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet import device_rows, rejections
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt, distribution, eligibility, handover, registry_logins
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
-from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
+from edge.ctl.secrets.eligibility import ApprovalPrompt
 from edge.documents import Control, Deployment, ImageOrigin, Scope, Voters
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
@@ -139,18 +140,17 @@ def fetch_fleet_state(fleet: Fleet, name: str, workloads: Iterable[Workload]) ->
 
 def fetch_deploy_state(fleet: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> FleetStatus:
     """Fetch the fleet state that is needed to preview deploys of the named deployments."""
-    fleet.sync_trust()
+    fleet.snapshot.trusted_keys()
     for name, workloads in wanted.items():
         if any(each.secrets or each.replicate or each.failover == "strict" for each in workloads):
-            distribution.fetch_devices_and_secrets(fleet, secrets=f"{name}/")
-            fleet.fetch("voters/")
-    fleet.fetch("deployment/")
+            fleet.snapshot.secrets(f"{name}/")
+            fleet.snapshot.documents("voters/")
+    fleet.snapshot.deployments()
     for name in wanted:
         newest = _newest_revision(fleet, name)
         if newest is not None and wave_resolution.awaits_promotion(newest, None):
-            fleet.fetch(f"control/{name}")
-    fleet.print_warnings()
-    return FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
+            fleet.snapshot.documents(f"control/{name}")
+    return fleet.snapshot.status()
 
 
 def prepare_deploy(
@@ -173,12 +173,14 @@ def prepare_deploy(
 
 def _newest_revision(fleet: Fleet, name: str) -> Deployment | None:
     """Return the revision that a deploy replaces, which may be unverified."""
-    return fleet.unverified_deployment(name) or fleet.ledger.deployments.get(name)
+    return fleet.snapshot.newest_revision(name)
 
 
 def _newest_rollout_command(fleet: Fleet, name: str) -> Control | None:
     """Return the command that devices follow, even if its signer's key has lapsed since."""
-    command = rejections.unverified_document(f"control/{name}", fleet.rejected, fleet.ledger)
+    command = rejections.unverified_document(
+        f"control/{name}", fleet.snapshot.rejected, fleet.ledger
+    )
     return command if isinstance(command, Control) else fleet.ledger.controls.get(name)
 
 
@@ -230,9 +232,9 @@ def _seal_secrets(
     """
     logins = () if is_dry else registry_logins.logins_for_deployment(fleet, deployment)
     if is_handover := handover.is_handover(fleet, deployment):
-        handover.fetch_secrets(fleet, deployment)
+        fleet.snapshot.secrets(f"{deployment.name}/")  # they may exist even if it uses none
     elif logins:
-        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
@@ -361,7 +363,7 @@ def _revision_to_deploy(
         first = fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
             deployment = replace(deployment, fallback=0)  # nothing works to roll back to
-    if before and fleet.unverified_deployment(before.name):
+    if before and fleet.snapshot.unverified_deployment(before.name):
         if unverified.is_already_running(before, deployment, rows.replicas):
             deployment = replace(deployment, fallback=0)
     elif before and not request.is_forced and not _needs_new_revision(fleet, before, deployment):

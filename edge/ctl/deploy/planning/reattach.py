@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from edge import control_labels, placement
 from edge.ctl.deploy.planning import planner
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.current_revision import CurrentRevision
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, workload_of
@@ -30,7 +30,9 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
     Raises `CommandExit` if the replica would not move.
     """
     name = deployment_of(volume.slot)
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
+    fleet.snapshot.documents(
+        *DEVICE_DOCUMENT_PREFIXES
+    )  # listing volumes did not fetch their labels
     deployment = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective
     rows = planner.fetch_fleet_state(fleet, name, deployment.workloads)
     problem = f"cannot reattach {volume.name}"

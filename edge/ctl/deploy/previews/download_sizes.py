@@ -35,7 +35,7 @@ def plan_with_download_sizes(fleet: Fleet, draft: PreparedDeploy) -> DeployPlan:
     devices = site_downloads.images_by_device(plan, inputs)
     needed = {pair for each in devices.values() for pair in (*each.wanted, *each.present)}
     local = draft.uploader.local_images if draft.uploader else {}
-    sharing = {e.name for e in fleet.hub.nodes() if not hub_images.lacks_packs(e)}
+    sharing = {e.name for e in fleet.snapshot.nodes() if not hub_images.lacks_packs(e)}
     with ExitStack() as stack:
         hub = cache(lambda: stack.enter_context(closing(fleet.hub.new_blob_client())))
         on_hub = {platform for image, platform in needed if image.on_hub}

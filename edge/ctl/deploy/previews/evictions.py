@@ -12,9 +12,8 @@ def label_eviction_warnings(fleet: Fleet, changed: Sequence[Node]) -> tuple[str,
     """Return a warning for each replica that a label change would move away from its data."""
     if not changed:
         return ()
-    fleet.fetch("deployment/")
-    known = fleet.ledger.deployments
-    current = device_rows.current_replica_assignments(fleet.hub.replicas(), known.values())
-    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
+    known = fleet.snapshot.deployments()
+    current = device_rows.current_replica_assignments(fleet.snapshot.replicas(), known.values())
+    views = device_rows.scheduler_views(fleet.snapshot.nodes(), fleet.ledger)
     relabelled = device_rows.with_signed_labels(views, changed)
     return drain_status.eviction_warnings(relabelled, current, known)

@@ -29,9 +29,7 @@ def uploader(hub, folder, lookup=None, image=None, signed=None):
             revisions=lambda _: [SimpleNamespace(version=1, deleted=False)],
         ),
         ledger=SimpleNamespace(deployments={"web": signed}, restricted_keys={}),
-        sync_trust=lambda: None,
-        sync_restricted_keys=lambda: None,
-        fetch=lambda _: None,
+        snapshot=SimpleNamespace(deployment=lambda _: signed, restricted_keys=dict),
         now=lambda: 0,
     )
     builder = SimpleNamespace(local_images={}, find_by_id=lambda _: image)

@@ -296,7 +296,7 @@ def test_a_replicated_workload_is_not_reattached(site):
     site.deploy(db(replicate=Replicate()))
     left = LeftBehindVolume(volume=VolumeStatus(**LISTED), node="n2", slot=DB, runs_on="n1")
     with open_fleet(None) as fleet:
-        fleet.fetch("deployment/")
+        fleet.snapshot.documents("deployment/")
         with pytest.raises(CommandExit, match="replicated"):
             reattach.prepare_volume_reattach(fleet, left)
 

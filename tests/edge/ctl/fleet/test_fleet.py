@@ -70,7 +70,7 @@ def test_removed_operators_join_token_causes_no_warning(monkeypatch, tmp_path):
         get_restricted_keys=tuple,
     )
     monkeypatch.setattr(type(fleet), "hub", hub)
-    fleet.fetch("voucher/")
-    assert not fleet.problems
-    fleet.fetch("deployment/")
-    assert fleet.problems
+    fleet.snapshot.fetch("voucher/")
+    assert not fleet.snapshot.problems
+    fleet.snapshot.fetch("deployment/")
+    assert fleet.snapshot.problems

@@ -5,10 +5,10 @@ import pytest
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.home import trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.secrets import eligibility
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Scope
 from edge.model import Facts
 from tests.support import builders as a

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy.fitting import host_labels, swarm_fitting
 from edge.ctl.deploy.fitting.compose_fitting import FleetState
-from edge.ctl.secrets.eligibility import FleetStatus
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.documents import Scope
 from tests.support import builders
 from tests.support.compose_files import converted, parse

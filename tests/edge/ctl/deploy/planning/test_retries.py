@@ -10,9 +10,9 @@ from edge.ctl.apply import changeset
 from edge.ctl.deploy import watch
 from edge.ctl.deploy.planning import planner, retries
 from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import rollout_text
-from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Scope
 from edge.model import Run
 from edge.rollout.shapes import Wave
@@ -56,7 +56,9 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
     )
     fleet.local_operator = SimpleNamespace(scope=Scope())
     fleet.requested_scope = None
-    fleet.rejected, fleet.unverified_deployment = {}, lambda _: None
+    fleet.snapshot = SimpleNamespace(
+        rejected={}, unverified_deployment=lambda _: None, newest_revision=lambda _: WEB
+    )
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
@@ -73,8 +75,9 @@ def choose(before, after, rollout):
         ledger=a.ledger_of([a.signed(a.trusted()), a.signed(before)]),
         local_operator=SimpleNamespace(scope=Scope()),
         requested_scope=None,
-        rejected={},
-        unverified_deployment=lambda _: None,
+        snapshot=SimpleNamespace(
+            rejected={}, unverified_deployment=lambda _: None, newest_revision=lambda _: before
+        ),
     )
     request = DeployRequest(
         name="web", workloads=after.workloads, apply_rollout=lambda e, *_: e, can_retry=True

@@ -1,0 +1,24 @@
+"""How code below the commands reaches the user without knowing about a terminal.
+
+Decisions return their notices. This is for work that must report or ask while it runs, such as an
+upload. `edge.ctl.output.terminal` implements it.
+"""
+
+from collections.abc import Callable
+from typing import Protocol
+
+Notify = Callable[[str], None]
+"""Passes a one-line message on to the user."""
+
+
+class UserInterface(Protocol):
+    """The user of a command."""
+
+    def print_message(self, text: str) -> None:
+        """Show a one-line message."""
+
+    def is_interactive(self) -> bool:
+        """Return whether somebody is there to answer questions."""
+
+    def confirm(self, question: str, *, abort: bool = False) -> bool:
+        """Ask a yes-or-no question; with ``abort``, a no ends the command."""
