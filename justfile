@@ -119,6 +119,10 @@ sim-jobs SEEDS="300" *ARGS:
 sim-data SEEDS="300" *ARGS:
     python -m tests.sim.campaign data --seeds {{ SEEDS }} {{ ARGS }}
 
+# Simulate random manifests, edits, commands and faults together: `./dev sim-combined 1000`
+sim-combined SEEDS="300" *ARGS:
+    python -m tests.sim.campaign combined --seeds {{ SEEDS }} {{ ARGS }}
+
 # Simulate rollouts to 1,000 devices while the hub loses state: `./dev sim-rollouts 1000`
 sim-rollouts SEEDS="100" *ARGS:
     python -m tests.sim.campaign rollouts --seeds {{ SEEDS }} {{ ARGS }}

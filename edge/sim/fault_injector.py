@@ -48,13 +48,16 @@ class SimFaultInjector:
     def schedule_faults(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
         """Schedule the faults, CPU stalls on the ``busy`` devices, and disk backups."""
         for fault in faults:
-            self.kernel.at(fault.at, partial(self._begin, fault))
-            if fault.until is not None:
-                self.kernel.at(fault.until, partial(self._end, fault))
+            self.schedule_fault(fault)
         for name in busy:
             self._stall(self._nodes[name])
         for at in DISK_BACKUP_TIMES:
             self.kernel.at(at, self._back_up)
+
+    def schedule_fault(self, fault: SimFault) -> None:
+        self.kernel.at(fault.at, partial(self._begin, fault))
+        if fault.until is not None:
+            self.kernel.at(fault.until, partial(self._end, fault))
 
     @property
     def _nodes(self) -> Mapping[str, SimDevice]:

@@ -36,6 +36,11 @@ def decryption_key(name: str) -> OpeningKey:
     return OpeningKey(_seed(f"open {name}"))
 
 
+def private_seeds(name: str) -> bytes:
+    """Return the seeds of both keys, as an operator's key file has them."""
+    return _seed(f"sign {name}") + _seed(f"open {name}")
+
+
 @functools.cache
 def _seed(name: str) -> bytes:
     return hashlib.sha256(b"tutti simulator " + name.encode()).digest()

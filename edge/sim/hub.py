@@ -6,6 +6,7 @@ which devices are online, and which MQTT messages the broker is known to retain.
 
 import math
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from edge import envelope, topics
@@ -39,6 +40,8 @@ class SimHub:
     state: HubState = field(init=False)
     session: MqttSession = field(init=False)
     published: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    changes: int = 0
+    """Increases whenever a response of the API may have changed."""
     _partly_retained: set[str] = field(default_factory=set)
     """MQTT topics whose content was too large for the broker to retain in full."""
     _intake: MessageHandler = field(default_factory=lambda: MessageHandler(counters=Counter()))
@@ -65,11 +68,17 @@ class SimHub:
 
     def submit(self, *envelopes: bytes) -> str:
         """Submit an operator's documents; return why they were rejected, or ""."""
+        refusal = self.apply_documents(envelopes).first_refusal
+        return refusal.problem if refusal else ""
+
+    def apply_documents(self, envelopes: Sequence[bytes]) -> bundles.DocumentBatchResult:
+        """Verify an operator's documents, and act on the accepted ones."""
+        self.changes += 1
         result = bundles.verify_and_apply_documents(self.state, envelopes, self.now)
         if result.affects_placement or result.has_device_enrolment:
             self.schedule_and_publish()
         self.publish_device_documents(*self.state.ledger.names)
-        return result.first_refusal.problem if result.first_refusal else ""
+        return result
 
     def restart(self) -> None:
         """Clear the state that a real hub keeps only in memory."""
@@ -81,6 +90,7 @@ class SimHub:
 
     def schedule_and_publish(self) -> None:
         """Schedule replicas, then sign and publish the results, like the real hub."""
+        self.changes += 1
         result = decision.compute_scheduling_decision(self.state, self.now)
         key = fleet.signing_key("hub")
         evidence = self.state.evidence
@@ -126,6 +136,8 @@ class SimHub:
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
         message = MqttMessage(topic=topic, payload=payload, retain=is_retained)
         effects = self._intake.receive(self.state, message, self.now)
+        if effects.is_change:
+            self.changes += 1
         if effects.connected:
             self._send_again(effects.connected)
         if effects.needs_decision and not self._is_due:

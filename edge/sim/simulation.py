@@ -42,6 +42,7 @@ class Simulation:
     environment: SimEnvironment = field(init=False)
     operator: SimOperator = field(init=False)
     promoter: SimPromoter = field(init=False)
+    injector: SimFaultInjector = field(init=False)
     oracle: DataOracle = field(init=False)
     nodes: dict[str, SimDevice] = field(default_factory=dict)
     container_runs: list[ContainerRun] = field(default_factory=list)
@@ -69,7 +70,7 @@ class Simulation:
         rng = self.kernel.seeded_rng("world")
         for _, node in sorted(self.nodes.items()):
             self.kernel.at(rng.random() * BOOT_JITTER_SECONDS, node.boot)
-        injector = SimFaultInjector(
+        self.injector = SimFaultInjector(
             kernel=self.kernel,
             network=self.network,
             broker=self.broker,
@@ -80,7 +81,7 @@ class Simulation:
             link_quality=scenario.link_quality,
             log=self.log,
         )
-        injector.schedule_faults(scenario.faults, scenario.busy)
+        self.injector.schedule_faults(scenario.faults, scenario.busy)
         self._check_devices()
 
     def run(self, until: float | None = None) -> "Simulation":

@@ -13,19 +13,23 @@ import multiprocessing
 import secrets
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import count, product
 
 from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
 from tests.sim import rollouts, upgrades
+from tests.sim.combined import scenario as combined
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
 FAILURES_MAX = 5  # stop after this many
 FRESH = 2**31
-ROLLOUTS, UPGRADES = "rollouts", "upgrades"
+ROLLOUTS = "rollouts"
+UPGRADES = "upgrades"
+COMBINED = "combined"
 GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collection costs 20 %
 
 
@@ -35,6 +39,8 @@ class SeedResult:
 
     seed: int
     problems: tuple[str, ...]
+    features: frozenset[str] = frozenset()
+    has_converged: bool = False
 
 
 @dataclass
@@ -43,6 +49,9 @@ class Tally:
 
     kind: str
     played: int = 0
+    converged: int = 0
+    pairs: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The number of seeds in which both features ran."""
     failed: list[SeedResult] = field(default_factory=list)
     began_at: float = field(default_factory=time.monotonic)
 
@@ -54,6 +63,8 @@ class Tally:
     def add(self, result: SeedResult) -> None:
         """Count a result; print a failure with the command that reproduces it."""
         self.played += 1
+        self.converged += result.has_converged
+        self.pairs.update(product(result.features, result.features))
         if result.problems:
             self.failed.append(result)
             emit(f"seed {result.seed} failed; reproduce with: {replay(result, self.kind)}")
@@ -63,9 +74,22 @@ class Tally:
 
 def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
-    if kind in {ROLLOUTS, UPGRADES}:
+    if kind in {ROLLOUTS, UPGRADES, COMBINED}:
         return f"./dev python -m tests.sim.{kind} {result.seed}"
     return f"./dev python -m edge.sim {result.seed} {kind}"
+
+
+def format_coverage(tally: Tally) -> Iterator[str]:
+    """Yield a table of the pairs of features, and the share of seeds that converged."""
+    names = sorted({name for name, _ in tally.pairs})
+    width = max(3, len(str(max(tally.pairs.values()))) + 1)
+    yield "Seeds in which both features ran (columns are numbered like the rows):"
+    for number, name in enumerate(names, 1):
+        counts = "".join(f"{tally.pairs[name, other]:{width}}" for other in names[:number])
+        yield f"{number:2} {name:16}{counts}"
+    yield " " * 19 + "".join(f"{number + 1:{width}}" for number in range(len(names)))
+    share = tally.converged / tally.played
+    yield f"{tally.converged} of {tally.played} seeds converged ({share:.0%})"
 
 
 def emit(text: str) -> None:
@@ -82,6 +106,9 @@ def run_seed(work: tuple[str, int]) -> SeedResult:
             return SeedResult(seed, rollouts.replay(seed).problems)
         if kind == UPGRADES:
             return SeedResult(seed, upgrades.find_problems(seed))
+        if kind == COMBINED:
+            outcome = combined.play(seed)
+            return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)
         result = sim.simulate_seed(seed, kind)
     except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
         return SeedResult(seed, (f"the simulator failed: {error!r}",))
@@ -130,7 +157,7 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
 def main() -> int:
     """Return 1 if an invariant was violated."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("kind", choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES])
+    parser.add_argument("kind", choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, COMBINED])
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)
@@ -139,6 +166,8 @@ def main() -> int:
     first = secrets.randbelow(FRESH) if args.first is None else args.first
     emit(f"{args.kind} simulations, starting at seed {first}")
     tally = run(args.kind, first, args.seeds, args.seconds, args.jobs)
+    if tally.pairs:
+        emit("\n".join(format_coverage(tally)))
     verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
     emit(f"{tally.played} {args.kind} simulations in {tally.lasted:.0f} s: {verdict}")
     return 1 if tally.failed else 0

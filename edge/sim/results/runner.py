@@ -73,6 +73,11 @@ def _replicas_awaiting_operator(simulation: Simulation) -> set[str]:
 
 def check_invariants(simulation: Simulation) -> list[str]:
     """Return a message for each violated invariant."""
+    return check_safety(simulation) + _unsettled(simulation)
+
+
+def check_safety(simulation: Simulation) -> list[str]:
+    """Return the violations of the invariants that hold even before the fleet has settled."""
     runs = simulation.container_runs
     signed = simulation.monitor.signed
     sites = {name: node.spec.site for name, node in simulation.nodes.items()}
@@ -83,7 +88,7 @@ def check_invariants(simulation: Simulation) -> list[str]:
     problems += simulation.monitor.violations
     simulation.oracle.audit("a device", "an earlier change")
     problems += simulation.oracle.violations
-    return problems + _unsettled(simulation)
+    return problems
 
 
 def find_false_failovers(simulation: Simulation) -> list[str]:

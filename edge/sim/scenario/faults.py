@@ -165,7 +165,7 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
         value = rng.choice([0.05, 0.2, 0.4])
         return SimFault(kind=kind, at=at, until=until, value=value, text=f"loss {value}")
     if kind == "cut":
-        pairs, text = _random_cut(list(config.nodes), rng)
+        pairs, text = random_cut(list(config.nodes), rng)
         return SimFault(kind=kind, at=at, until=until, pairs=pairs, text=text)
     return SimFault(kind=kind, at=at, until=until)
 
@@ -197,7 +197,7 @@ DATA_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
 """Likelihoods of the faults that might lose or overwrite replicated or moving data."""
 
 
-def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:
+def random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:
     """Return the links of a random network failure, and its description."""
     style = rng.choice(["shape", "shape", "node", "wire", "one-way", "hub", "broker"])
     if style in {HUB, BROKER}:

@@ -1,0 +1,204 @@
+"""Compares the containers with what the operator asked for, and finds out what is infeasible."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import deployment_of
+from edge.sim.device.runtime import ContainerRun
+from edge.sim.results import invariants
+from tests.sim.combined.facts import Facts, is_bad, signed_at
+
+
+class Cause(StrEnum):
+    """Why a request cannot be met without the operator."""
+
+    BAD_REVISION = "the program fails"
+    NO_DEVICE = "no device qualifies"
+    NO_SECRET = "no suitable device has the secret"
+    DATA_ELSEWHERE = "the data cannot reach a suitable device"
+    JOB_INTERRUPTED = "the job's attempts were interrupted"
+    MOVE_INTERRUPTED = "the move was interrupted"
+    ROLLOUT_HALTED = "the rollout failed or was interrupted"
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A difference between the request and the containers. Without causes, it is feasible."""
+
+    subject: str
+    """A replica or a deployment."""
+    text: str
+    causes: frozenset[Cause] = frozenset()
+
+    def __str__(self) -> str:
+        return f"{self.subject} {self.text}"
+
+
+def find_gaps(facts: Facts) -> list[Gap]:
+    deleted = (each for each in facts.running() if deployment_of(each.slot) not in facts.newest)
+    gaps = [Gap(each.slot, f"was deleted, but runs on {each.node}") for each in deleted]
+    for revision in facts.newest.values():
+        gaps += _deployment_gaps(facts, revision)
+    return gaps
+
+
+def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
+    fallback = facts.fallback(newest)
+    if fallback and "abort" in facts.controls[newest.name, newest.version]:
+        return list(_revision_gaps(facts, fallback))
+    gaps = list(_revision_gaps(facts, newest))
+    if not gaps or fallback is None:
+        return gaps
+    causes = frozenset[Cause]().union(*(each.causes for each in gaps))
+    if not causes and not _was_interrupted(facts, signed_at(newest)):
+        return gaps
+    halted = Gap(newest.name, f"is not rolled out: {gaps[0]}", causes | {Cause.ROLLOUT_HALTED})
+    if _must_roll_back(facts, newest, fallback):
+        return [halted, *_revision_gaps(facts, fallback)]
+    # Wherever a rollout halts, the replicas of both revisions must run one of them.
+    old = {each.subject: each.causes for each in _revision_gaps(facts, fallback)}
+    common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
+    down = (each for each in gaps if each.subject in common)
+    return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
+
+
+def _was_interrupted(facts: Facts, since: float) -> bool:
+    """Return whether a fault or a command has changed a device since a time."""
+    is_changed = any(signed_at(each) > since for each in facts.devices.values())
+    return is_changed or bool(facts.disturbed_since(since))
+
+
+def _must_roll_back(facts: Facts, newest: Deployment, fallback: Deployment) -> bool:
+    """Return whether an undisturbed rollout has broken a service that was working."""
+    assert newest.rollout is not None
+    since = signed_at(newest)
+    if newest.rollout.on_failure != "rollback" or _was_interrupted(facts, since):
+        return False
+    runs = [each for each in facts.runs(newest.name) if each.attempt is None]
+    broken = {e.slot for e in runs if e.version == newest.version and is_bad(facts.workload(e))}
+    working = {e.slot for e in runs if e.ready_at + 5 < since < (e.ended_at or facts.now)}
+    return bool(broken & working) and not any(map(is_bad, fallback.workloads))
+
+
+def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
+    slots = dict(facts.slots(revision))
+    runs = facts.runs(revision.name)
+    for run in runs:
+        if run.is_running and run.slot not in slots:
+            yield Gap(run.slot, f"is not in revision {revision.version}, but runs on {run.node}")
+    for slot, workload in slots.items():
+        own = [each for each in runs if each.slot == slot]
+        is_cordoned = "@" in slot and slot.partition("@")[2] not in facts.schedulable_devices()
+        if is_cordoned and not any(each.is_running for each in own):
+            continue  # a cordoned device gets no new replicas
+        check = _job_gap if workload.run else _service_gap
+        if text := check(facts, workload, own):
+            causes = frozenset(_find_causes(facts, revision, slot, workload))
+            yield Gap(slot, f"of revision {revision.version} {text}", causes)
+    if revision.together:
+        for text in invariants.find_colocation_violations(runs, [revision.name]):
+            yield Gap(revision.name, text)
+
+
+def _service_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
+    running = [each for each in runs if each.is_running]
+    if len(running) != 1:
+        return f"runs on {', '.join(each.node for each in running) or 'no device'}"
+    (run,) = running
+    checks = {
+        f"has revision {run.version}": facts.has_content(run, workload),
+        "is not healthy": facts.was_ready(run),
+        "breaks its constraints": run.node in facts.allowed_devices(run.slot, workload),
+        "was not drained": facts.devices[run.node].scheduling != "drained",
+    }
+    return next((f"{text} on {run.node}" for text, is_met in checks.items() if not is_met), "")
+
+
+def _job_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
+    is_done = any(each.exit_code == 0 and facts.has_content(each, workload) for each in runs)
+    return "" if is_done else "has not succeeded"
+
+
+def _find_causes(
+    facts: Facts, revision: Deployment, slot: str, workload: Workload
+) -> Iterator[Cause]:
+    for needed in _with_dependencies(revision, workload):
+        if is_bad(needed):
+            yield Cause.BAD_REVISION
+        elif _has_no_attempts_left(facts, revision, needed):
+            yield Cause.JOB_INTERRUPTED
+    group = _placement_group(revision, workload)
+    allowed = set.intersection(*(facts.allowed_devices(slot, each) for each in group))
+    candidates = allowed & facts.schedulable_devices()
+    if any(each.ports for each in group):
+        candidates -= _devices_with_busy_port(facts, revision, slot)
+    if not candidates:
+        yield Cause.NO_DEVICE
+    if any(each.secrets for each in group):
+        candidates &= facts.secrets[revision.name].keys()
+        if not candidates:
+            yield Cause.NO_SECRET
+    for holder in set[str]().union(*(facts.data_holders(revision.name, each) for each in group)):
+        if holder not in candidates:
+            yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def _data_causes(
+    facts: Facts, revision: Deployment, workload: Workload, holder: str, candidates: set[str]
+) -> Iterator[Cause]:
+    """Yield why a replica cannot leave the device that has its data. Only a drain moves data."""
+    device = facts.devices[holder]
+    group = _placement_group(revision, workload)
+    if device.scheduling != "drained":
+        if any(each.replicate or each.failover == "none" for each in group):
+            yield Cause.DATA_ELSEWHERE
+        return
+    names = {volume.source for each in group for volume in each.volumes}
+    users = {e.node for e in facts.runs(revision.name) if e.is_running and e.volumes & names}
+    if not any(facts.devices[each].site == device.site for each in candidates - users):
+        yield Cause.DATA_ELSEWHERE
+    elif _was_interrupted(facts, signed_at(device)) or signed_at(revision) > signed_at(device):
+        yield Cause.MOVE_INTERRUPTED
+
+
+def _with_dependencies(revision: Deployment, workload: Workload) -> Iterator[Workload]:
+    yield workload
+    for each in revision.workloads:
+        if each.name in workload.needs:
+            yield from _with_dependencies(revision, each)
+
+
+def _has_no_attempts_left(facts: Facts, revision: Deployment, job: Workload) -> bool:
+    """Return whether a fault or a command may have used up a run-once job's attempts."""
+    if job.run is None or job.run.at:
+        return False
+    runs = [each for each in facts.runs(revision.name) if facts.has_content(each, job)]
+    failed = [each for each in runs if not each.is_running and each.exit_code != 0]
+    # An attempt counts before its container starts, so a fault can take one that never ran.
+    unseen = 1 if facts.disturbed_since(signed_at(revision)) else 0
+    return len(failed) + unseen > job.run.retries
+
+
+def _placement_group(revision: Deployment, workload: Workload) -> list[Workload]:
+    """Return the workloads that decide where one of them can run."""
+    if revision.together:
+        return list(revision.workloads)
+    sharing = (each for each in revision.workloads if set(each.volumes) & set(workload.volumes))
+    return [workload, *sharing]
+
+
+def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> set[str]:
+    """Return the devices on which another replica has the port. It may be between two runs."""
+    wanted = {
+        name
+        for newest in facts.newest.values()
+        for each in (newest, facts.fallback(newest) or newest)
+        for name, workload in facts.slots(each)
+        if workload.ports and name != slot and not (revision.together and each is revision)
+    }
+    last_runs = {each.slot: each for each in facts.simulation.container_runs}
+    last_runs |= {each.slot: each for each in facts.running()}
+    return {run.node for name, run in last_runs.items() if name in wanted}

@@ -1,0 +1,146 @@
+"""What the oracle knows: the operator's documents, the faults, and the containers that ran.
+
+It reads neither the scheduler's decisions nor the devices' reports.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from edge.documents import Control, Deployment, Document, Node, Secret, Tombstone
+from edge.model import Workload
+from edge.names import deployment_of, parts_of, workload_of
+from edge.sim import fleet
+from edge.sim.device.runtime import ContainerRun
+from edge.sim.network import BROKER, HUB
+from edge.sim.simulation import Simulation
+from tests.sim.combined.manifests import FAULT_VARIABLE
+
+SAMPLE_INTERVAL = 0.2
+"""Seconds between two looks at the devices; no fault is shorter."""
+RECOVERY_SECONDS = 10.0
+"""Time after a fault in which a device catches up with its site and the hub."""
+
+
+class Facts:
+    """Follows one simulation."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.simulation = simulation
+        self.revisions = simulation.monitor.signed
+        self.newest: dict[str, Deployment] = {}
+        self.controls: dict[tuple[str, int], list[str]] = defaultdict(list)
+        """The rollout commands for each revision."""
+        self.devices = {each.name: each for each in simulation.hub.state.ledger.nodes.values()}
+        self.secrets: dict[str, dict[str, Secret]] = defaultdict(dict)
+        """Deployment → device name or "" for the operator → its copy of the secret."""
+        self.disturbed_at = dict.fromkeys(simulation.nodes, -RECOVERY_SECONDS)
+        """When each device was last down, out of reach or hit by another fault."""
+        simulation.kernel.at(3.0, self._sample)
+
+    @property
+    def now(self) -> float:
+        return self.simulation.kernel.now
+
+    def record(self, document: Document) -> None:
+        match document:
+            case Deployment():
+                self.revisions[document.name, document.version] = document
+                self.newest[document.name] = document
+            case Tombstone():
+                self.newest.pop(document.name, None)
+            case Control():
+                self.controls[document.name, document.target].append(document.action)
+            case Node():
+                self.devices[document.name] = document
+            case Secret():
+                device = self.simulation.environment.names.get(document.recipient, "")
+                self.secrets[deployment_of(document.name)][device] = document
+
+    def disturbed_since(self, at: float) -> set[str]:
+        """Return the devices that have suffered from a fault since a time."""
+        return {name for name, last in self.disturbed_at.items() if last + RECOVERY_SECONDS > at}
+
+    def runs(self, deployment: str) -> list[ContainerRun]:
+        return [e for e in self.simulation.container_runs if deployment_of(e.slot) == deployment]
+
+    def running(self) -> list[ContainerRun]:
+        return [each for each in self.simulation.container_runs if each.is_running]
+
+    def workload(self, run: ContainerRun) -> Workload:
+        """Return the workload from which a container was created."""
+        revision = self.revisions[deployment_of(run.slot), run.version]
+        return next(each for each in revision.workloads if each.name == workload_of(run.slot))
+
+    def has_content(self, run: ContainerRun, workload: Workload) -> bool:
+        return content(self.workload(run)) == content(workload)
+
+    def was_ready(self, run: ContainerRun) -> bool:
+        return run.ready_at <= (run.ended_at or self.now) and not is_bad(self.workload(run))
+
+    def fallback(self, revision: Deployment) -> Deployment | None:
+        """Return the rollback target of a staged rollout."""
+        return self.revisions.get((revision.name, revision.fallback)) if revision.rollout else None
+
+    def slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
+        """Yield the replicas that a revision asks for."""
+        for workload in revision.workloads:
+            if workload.every == "site":
+                suffixes = [f"~{e}" for e in workload.sites or self.simulation.scenario.sites]
+            elif workload.every:
+                devices = (each for each in self.devices.values() if _matches(each, workload))
+                suffixes = [f"@{each.name}" for each in devices if each.scheduling != "drained"]
+            else:
+                suffixes = [f".{index + 1}" for index in range(workload.replicas)]
+            for suffix in suffixes:
+                yield f"{revision.name}/{workload.name}{suffix}", workload
+
+    def allowed_devices(self, slot: str, workload: Workload) -> set[str]:
+        """Return the devices that the manifest allows for a replica."""
+        _, separator, suffix = parts_of(slot)
+        return {
+            each.name
+            for each in self.devices.values()
+            if _matches(each, workload) and (separator == "." or suffix in {each.name, each.site})
+        }
+
+    def schedulable_devices(self) -> set[str]:
+        return {name for name, each in self.devices.items() if each.scheduling == "active"}
+
+    def data_holders(self, deployment: str, workload: Workload) -> set[str]:
+        """Return the devices that have one of a workload's volumes."""
+        names = [each.source for each in workload.volumes]
+        devices = self.simulation.nodes.values()
+        return {each.name for each in devices if each.storage.find_volumes(deployment, names)}
+
+    def _sample(self) -> None:
+        simulation = self.simulation
+        network = simulation.network
+        has_hub = simulation.hub.session.is_up and network.is_connected(HUB, BROKER)
+        for name, device in simulation.nodes.items():
+            is_online = device.daemon is not None and device.daemon.uplink.session.is_up
+            is_linked = has_hub and is_online and network.is_connected(name, BROKER)
+            if not (is_linked and device.is_working):
+                self.disturbed_at[name] = max(self.disturbed_at[name], self.now)
+        simulation.kernel.after(SAMPLE_INTERVAL, self._sample)
+
+
+def content(workload: Workload) -> object:
+    """Return the settings that a program in the container can notice."""
+    return workload.image.digest, workload.env, workload.volumes, workload.ports, workload.secrets
+
+
+def is_bad(workload: Workload) -> bool:
+    return FAULT_VARIABLE in workload.env
+
+
+def signed_at(document: Deployment | Node | Secret) -> float:
+    return document.issued_at - fleet.SIM_START_TIME
+
+
+def _matches(device: Node, workload: Workload) -> bool:
+    required = dict(workload.require)
+    key, is_label, value = workload.every.partition("=")
+    if is_label:
+        required[key] = value
+    is_at_site = not workload.sites or device.site in workload.sites
+    return is_at_site and required.items() <= device.labels.items()

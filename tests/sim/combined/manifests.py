@@ -1,0 +1,232 @@
+"""Random manifests and edits. The real parser decides which of them are valid."""
+
+from collections.abc import Callable, Iterator, Sequence
+from copy import deepcopy
+from random import Random
+from typing import Any
+
+from edge import manifest
+from edge.ctl.output import toml
+from edge.documents import Deployment
+from edge.errors import ManifestError
+
+Table = dict[str, Any]
+WORKLOAD_NAMES = ("api", "cache", "db", "queue", "web")
+VOLUME_NAMES = ("data", "files", "logs")
+ROLES = ("back", "front")
+SECRET = "token"
+FAULT_VARIABLE = "SIM_FAULT"
+MAX_WORKLOADS = 3
+GROUP_KEYS = ("every", "failover", "rejoin", "require", "sites")
+"""The keys on which co-located workloads must agree."""
+
+
+def is_valid(table: Table) -> bool:
+    try:
+        manifest.parse(toml.format_manifest(table))
+    except ManifestError:
+        return False
+    return True
+
+
+def features(deployment: Deployment) -> Iterator[str]:
+    """Yield the features that a revision uses."""
+    for each in deployment.workloads:
+        used = {
+            each.failover: True,
+            "every": each.every,
+            "constraints": each.require or each.sites or each.ports,
+            "together": deployment.together,
+            "needs": each.needs,
+            "job": each.run,
+            "volume": each.volumes,
+            "replicate": each.replicate,
+            "secrets": each.secrets,
+            "rollout": deployment.rollout and deployment.fallback,
+            "bad-revision": FAULT_VARIABLE in each.env,
+        }
+        yield from (name for name, is_used in used.items() if is_used)
+
+
+class ManifestGenerator:
+    """Draws manifests. A first manifest is one workload after a series of edits."""
+
+    def __init__(self, rng: Random, sites: Sequence[str]) -> None:
+        self._rng = rng
+        self._sites = sites
+        self._builds = 0
+        self._feature_weights: dict[Callable[[Table], None], int] = {
+            self._add_workload: 3,
+            self._set_replicas: 3,
+            self._set_constraint: 2,
+            self._set_failover: 3,
+            self._toggle_together: 2,
+            self._toggle_needs: 2,
+            self._add_job: 2,
+            self._add_volume: 1,
+            self._toggle_replicate: 3,
+            self._toggle_secret: 2,
+            self._set_rollout: 4,
+        }
+
+    def create(self, name: str) -> Table:
+        table = {"name": name, "workload": {"db": self._service()}}
+        for _ in range(self._rng.randint(2, 7)):
+            table = self._apply_one(table, self._feature_weights)
+        return table
+
+    def edit(self, table: Table) -> Table:
+        """Return the next revision, which repairs a bad one."""
+        table = deepcopy(table)
+        for workload in table["workload"].values():
+            workload["env"].pop(FAULT_VARIABLE, None)
+        edits = {self._update: 16, self._break: 8, self._rename: 6, self._remove_workload: 3}
+        for _ in range(self._rng.choice([1, 1, 2])):
+            table = self._apply_one(table, self._feature_weights | edits)
+        return table
+
+    def _apply_one(self, table: Table, weights: dict[Callable[[Table], None], int]) -> Table:
+        while True:
+            edited = deepcopy(table)
+            (edit,) = self._rng.choices(list(weights), list(weights.values()))
+            edit(edited)
+            if edited != table and len(edited["workload"]) <= MAX_WORKLOADS and is_valid(edited):
+                return edited
+
+    def _service(self) -> Table:
+        self._builds += 1
+        return {
+            "image": "registry.example/app:1",
+            "env": {"BUILD": str(self._builds)},
+            "health": {"tcp": ":80", "every": "2s"},
+        }
+
+    def _pick(self, table: Table) -> Table:
+        workloads: list[Table] = list(table["workload"].values())
+        return self._rng.choice(workloads)
+
+    def _unused_name(self, table: Table) -> str:
+        return self._rng.choice([each for each in WORKLOAD_NAMES if each not in table["workload"]])
+
+    def _add_workload(self, table: Table, workload: Table | None = None) -> None:
+        template = self._pick(table)
+        table["workload"][self._unused_name(table)] = workload or self._service()
+        _align_group(table, template)
+
+    def _add_job(self, table: Table) -> None:
+        job = self._service()
+        del job["health"]
+        job["run"] = self._rng.choice([{}, {"retries": 2}, {"at": "* * * * *"}])
+        if self._rng.random() < 0.3:
+            job["volumes"] = self._pick(table).get("volumes", [])
+        self._add_workload(table, job)
+
+    def _remove_workload(self, table: Table) -> None:
+        del table["workload"][self._rng.choice(list(table["workload"]))]
+
+    def _rename(self, table: Table) -> None:
+        old = self._rng.choice(list(table["workload"]))
+        new = self._unused_name(table)
+        table["workload"][new] = table["workload"].pop(old)
+        for workload in table["workload"].values():
+            if workload.get("needs") == [old]:
+                workload["needs"] = [new]
+
+    def _update(self, table: Table) -> None:
+        self._builds += 1
+        for workload in self._rng.choice([[self._pick(table)], [*table["workload"].values()]]):
+            workload["env"]["BUILD"] = str(self._builds)
+            workload["image"] = f"registry.example/app:{self._rng.randint(1, 2)}"
+
+    def _break(self, table: Table) -> None:
+        workload = self._pick(table)
+        faults = ["crash", "unhealthy"] if "health" in workload else ["crash"]
+        workload["env"][FAULT_VARIABLE] = self._rng.choice(faults)
+
+    def _set_replicas(self, table: Table) -> None:
+        workload = self._pick(table)
+        workload.pop("replicas", None)
+        workload.pop("every", None)
+        if self._rng.random() < 0.6:
+            workload["replicas"] = self._rng.randint(1, 3)
+        else:
+            workload["every"] = self._rng.choice(["site", "site", "*", f"role={ROLES[0]}"])
+        _align_group(table, workload)
+
+    def _set_constraint(self, table: Table) -> None:
+        workload = self._pick(table)
+        constraints = {
+            "require": {"role": self._rng.choice(ROLES)},
+            "sites": [self._rng.choice(self._sites)],
+            "ports": ["8080:80"],
+        }
+        _toggle(workload, *self._rng.choice(list(constraints.items())))
+        _align_group(table, workload)
+
+    def _set_failover(self, table: Table) -> None:
+        workload = self._pick(table)
+        workload["failover"] = self._rng.choice(["available", "strict", "strict", "none"])
+        workload.pop("rejoin", None)
+        if workload["failover"] == "available":
+            workload["rejoin"] = self._rng.choice(["keep_original", "keep_taker", "keep_longest"])
+        _align_group(table, workload)
+
+    def _toggle_together(self, table: Table) -> None:
+        table["together"] = not table.get("together")
+        _align_group(table, self._pick(table))
+
+    def _toggle_needs(self, table: Table) -> None:
+        workload = self._pick(table)
+        _toggle(workload, "needs", [self._rng.choice(list(table["workload"]))])
+        table["together"] = True
+        _align_group(table, workload)
+
+    def _add_volume(self, table: Table) -> None:
+        self._mount_volume(self._pick(table))
+
+    def _mount_volume(self, workload: Table) -> None:
+        workload.setdefault("volumes", [f"{self._rng.choice(VOLUME_NAMES)}:/data"])
+
+    def _toggle_replicate(self, table: Table) -> None:
+        workload = self._pick(table)
+        self._mount_volume(workload)
+        settings = {
+            "every": "10s",
+            "copies": self._rng.choice([1, 1, 2]),
+            "failover_after": self._rng.choice(["0s", "10s"]),
+        }
+        _toggle(workload, "replicate", settings)
+
+    def _toggle_secret(self, table: Table) -> None:
+        target = self._rng.choice(["$TOKEN", "/run/secrets/token"])
+        _toggle(self._pick(table), "secrets", {SECRET: target})
+
+    def _set_rollout(self, table: Table) -> None:
+        strategies = ["rolling", "canary", "canary", "all-at-once", "blue-green"]
+        rollout = {
+            "strategy": self._rng.choice(strategies),
+            "healthy_for": "3s",
+            "progress_deadline": "60s",
+            "on_failure": self._rng.choice(["rollback", "rollback", "pause"]),
+        }
+        if rollout["strategy"] == "blue-green":
+            rollout["keep_for"] = "5s"
+        table["rollout"] = rollout
+        if self._rng.random() < 0.15:
+            del table["rollout"]
+
+
+def _toggle(table: Table, key: str, value: object) -> None:
+    if table.pop(key, None) is None:
+        table[key] = value
+
+
+def _align_group(table: Table, template: Table) -> None:
+    """Give co-located workloads the placement of one of them."""
+    if not table.get("together"):
+        return
+    shared = {key: template[key] for key in GROUP_KEYS if key in template}
+    for workload in table["workload"].values():
+        for key in GROUP_KEYS:
+            workload.pop(key, None)
+        workload.update(shared)

@@ -1,0 +1,74 @@
+"""Checks that a fault never undoes a finished update or rollback."""
+
+from dataclasses import dataclass
+
+from edge.documents import Deployment
+from edge.names import deployment_of
+from edge.sim.device.runtime import ContainerRun
+from tests.sim.combined.facts import Facts, is_bad, signed_at
+
+SETTLED_SECONDS = 10.0
+"""How long all services must have run one revision: the bake time, and time to spread the news."""
+
+
+@dataclass(frozen=True)
+class _Outcome:
+    newest: Deployment
+    in_force: Deployment
+    informed: frozenset[str]
+    """The devices that were in contact with the hub while the deployment settled."""
+
+
+class RegressionMonitor:
+    """Once a deployment has settled on a revision, no informed device may start the other one."""
+
+    def __init__(self, facts: Facts) -> None:
+        self.violations: list[str] = []
+        self._facts = facts
+        self._outcomes: dict[str, _Outcome] = {}
+        self._checked = 0
+        self._poll()
+
+    def _poll(self) -> None:
+        facts = self._facts
+        runs = facts.simulation.container_runs
+        for run in runs[self._checked :]:
+            self._check_start(run)
+        self._checked = len(runs)
+        informed = frozenset(facts.devices.keys() - facts.disturbed_since(facts.now))
+        for name, newest in facts.newest.items():
+            if in_force := self._settled_revision(newest, informed):
+                self._outcomes[name] = _Outcome(newest, in_force, informed)
+        facts.simulation.kernel.after(1.0, self._poll)
+
+    def _settled_revision(self, newest: Deployment, informed: frozenset[str]) -> Deployment | None:
+        facts = self._facts
+        since = facts.now - SETTLED_SECONDS
+        if signed_at(newest) > since:
+            return None
+        runs = [each for each in facts.runs(newest.name) if each.attempt is None]
+        has_failed = any(e.version == newest.version and is_bad(facts.workload(e)) for e in runs)
+        revision = facts.fallback(newest) if has_failed else newest
+        if revision is None:
+            return None
+        services = {slot: each for slot, each in facts.slots(revision) if each.run is None}
+        recent = [each for each in runs if (each.ended_at or facts.now) > since]
+        is_settled = {each.slot for each in recent} == services.keys() and all(
+            e.ready_at < since and e.node in informed and facts.has_content(e, services[e.slot])
+            for e in recent
+        )
+        return revision if is_settled else None
+
+    def _check_start(self, run: ContainerRun) -> None:
+        facts = self._facts
+        name = deployment_of(run.slot)
+        outcome = self._outcomes.get(name)
+        if outcome is None or outcome.newest is not facts.newest.get(name):
+            return
+        if run.node not in outcome.informed or facts.controls[name, outcome.newest.version]:
+            return
+        workload = dict(facts.slots(outcome.in_force)).get(run.slot)
+        if workload and run.attempt is None and not facts.has_content(run, workload):
+            started = f"{run.node} at {run.began_at:.1f} s started revision {run.version}"
+            settled = f"which had settled on revision {outcome.in_force.version}"
+            self.violations.append(f"regression: {started} of {run.slot}, {settled}")

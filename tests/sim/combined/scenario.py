@@ -1,0 +1,113 @@
+"""Plays one seed: deploys, then commands and faults, then time for the fleet to settle."""
+
+from dataclasses import dataclass
+from random import Random
+
+from edge.documents import Deployment, Document
+from edge.sim import fleet
+from edge.sim.event_loop import TraceEntry
+from edge.sim.operator import DEPLOY_TIME
+from edge.sim.results import runner
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+from tests.sim.combined import convergence, edgectl, manifests
+from tests.sim.combined.convergence import Gap
+from tests.sim.combined.facts import RECOVERY_SECONDS, Facts
+from tests.sim.combined.incidents import Incidents
+from tests.sim.combined.operator import RandomOperator
+from tests.sim.combined.regressions import RegressionMonitor
+
+FLEETS = ({"a": 2}, {"a": 3}, {"a": 3}, {"a": 3}, {"a": 3, "b": 1}, {"a": 2, "b": 2})
+PAUSES = ((0.1, 3.0), (3.0, 12.0), (12.0, 30.0))
+"""Ranges of seconds between two steps, so that some overlap and others find a settled fleet."""
+CHECK_INTERVAL = 5.0
+SETTLE_TIMEOUT = 400.0
+"""Seconds; more than the longest back-off, and the wait for a neighbour after a power cut."""
+
+
+@dataclass(frozen=True)
+class CombinedResult:
+    problems: tuple[str, ...]
+    features: frozenset[str]
+    has_converged: bool
+    """False also if a request was infeasible, and the fleet rightly reported that."""
+    lines: tuple[TraceEntry, ...]
+
+
+class CombinedRun:
+    """One simulation with its operator, faults and oracle."""
+
+    def __init__(self, seed: int) -> None:
+        self._rng = Random(f"{seed} combined")
+        sites = self._rng.choice(FLEETS)
+        devices = fleet.device_specs(sites)
+        labels = {each.name: {"role": self._rng.choice(manifests.ROLES)} for each in devices}
+        scenario = Scenario(seed=seed, sites=sites, labels=labels, deployments={}, duration=0.0)
+        self.simulation = Simulation(scenario)
+        self.facts = Facts(self.simulation)
+        self.operator = RandomOperator(self.facts)
+        self._incidents = Incidents(self.facts)
+        self._regressions = RegressionMonitor(self.facts)
+        self._features: set[str] = set()
+
+    def play(self) -> CombinedResult:
+        with edgectl.workstation(self.simulation, self._on_accepted):
+            try:
+                self._play_steps()
+                gaps, unexplained = self._settle()
+                if gaps and not unexplained:
+                    self.operator.retry(gaps)
+                    gaps, unexplained = self._settle()
+            finally:
+                for process in self.operator.processes:
+                    process.kill()
+        for gap in gaps:
+            self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
+        violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
+        return CombinedResult(
+            problems=(*runner.check_safety(self.simulation), *violations),
+            features=frozenset(self._features | self.operator.features | self._incidents.features),
+            has_converged=not gaps,
+            lines=tuple(self.simulation.trace.lines),
+        )
+
+    def _on_accepted(self, document: Document) -> None:
+        self.facts.record(document)
+        edgectl.current_process().documents.append(document)
+        if isinstance(document, Deployment):
+            self._features.update(manifests.features(document))
+
+    def _play_steps(self) -> None:
+        rng = self._rng
+        self.simulation.run(DEPLOY_TIME)
+        for name in rng.choice([["shop"], ["shop"], ["shop", "till"]]):
+            self.operator.create_deployment(name)
+        self._advance(8.0)
+        steps = [self.operator.run_random_command] * rng.randint(2, 5)
+        steps += [self._incidents.start_random_fault] * rng.randint(1, 3)
+        rng.shuffle(steps)
+        for step in steps:
+            self._advance(rng.uniform(*rng.choice(PAUSES)))
+            step()
+        self.simulation.run(max(self.facts.now, self._incidents.ends_at) + RECOVERY_SECONDS)
+
+    def _advance(self, seconds: float) -> None:
+        self.simulation.run(self.facts.now + seconds)
+
+    def _settle(self) -> tuple[list[Gap], list[str]]:
+        """Run until two checks in a row pass. Return the gaps, and the violations among them."""
+        deadline = self.facts.now + SETTLE_TIMEOUT
+        has_passed = False
+        while True:
+            self.operator.continue_rollouts()
+            self._advance(CHECK_INTERVAL)
+            gaps = convergence.find_gaps(self.facts)
+            unexplained = [f"not converged: {each}" for each in gaps if not each.causes]
+            is_settled = has_passed and not unexplained and not self.operator.is_waiting
+            if is_settled or self.facts.now > deadline:
+                return gaps, unexplained
+            has_passed = not unexplained
+
+
+def play(seed: int) -> CombinedResult:
+    return CombinedRun(seed).play()
