@@ -25,7 +25,7 @@ from edge.ctl.net import dns_status
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.ctl.secrets import rotation
-from edge.ctl.upgrade import progress as upgrade_progress
+from edge.ctl.waiting import upgrade as upgrade_progress
 from edge.disk_space import DISK_FULL_PROBLEM
 from edge.documents import Deployment, compatible, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX

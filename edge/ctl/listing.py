@@ -56,20 +56,19 @@ def diff_row_keys(
 
 
 def _watch(opts: GlobalOptions, listing: ListCommand[Row]) -> None:
-    from edge.ctl.deploy.watch import LONG_POLL_SECONDS, REDRAW_INTERVAL, LongPoller
+    from edge.ctl.waiting.loop import Poller
 
-    watch = LongPoller(listing.fetch, None)
     is_drawn = sys.stdout.isatty() and not opts.is_json
     screen = live.TerminalProgressView(sys.stdout) if is_drawn else None
     log = _ChangeLog(opts, listing)
-    rows: Sequence[Row] | None = None
+    poller = Poller(listing.fetch, is_redrawn=is_drawn)
     while True:
-        update = watch.poll(REDRAW_INTERVAL if screen else LONG_POLL_SECONDS)
-        rows = rows if update is None else update
+        rows = poller.poll()
         if screen and rows is not None:
             screen.show(listing.table(rows).split("\n"), ())
-        elif update is not None:
-            log.show(update)
+        elif rows is not None:
+            log.show(rows)
+        poller.pause()
 
 
 class _ChangeLog(Generic[Row]):

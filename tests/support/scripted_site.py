@@ -10,11 +10,10 @@ from msgspec.structs import replace
 
 from edge import sealing
 from edge.ctl import main
-from edge.ctl.commands import node as node_commands
-from edge.ctl.deploy import data_report, watch
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import contexts, keys
 from edge.ctl.remote import call_client
+from edge.ctl.waiting import data_report, loop
 from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
@@ -163,9 +162,8 @@ def open_site(tmp_path, monkeypatch, capsysbinary):
                 made.steps.popleft()()
 
         clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=sleep, time=hub.clock)
-        monkeypatch.setattr(watch, "time", clock)
+        monkeypatch.setattr(loop, "time", clock)
         monkeypatch.setattr(data_report, "time", clock)
-        monkeypatch.setattr(node_commands, "time", clock)
         monkeypatch.setattr(call_client, "open_call", made.open_call)
         assert not hub.submit(builders.node(DEVICES["n1"]))
         made.report("n1")

@@ -18,7 +18,7 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import manifests, rotation_watch, submission, watch
+from edge.ctl.deploy import manifests, submission
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.planning import planner
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
@@ -30,6 +30,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets import approval_prompt
 from edge.ctl.secrets.sealed import OPERATOR_PREFIX
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
 from edge.manifest import Manifest
@@ -236,7 +237,7 @@ def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> No
     submitted once. If a site's quorum members (voters) change in several steps, the later steps are
     submitted separately.
     """
-    time_limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
+    time_limit = DEFAULT_TIMEOUT if timeout is None else timeout
     for draft in change.drafts:
         submission.upload_images(fleet, draft)
     documents: list[Document] = [*change.nodes]
@@ -277,10 +278,8 @@ def watch_deployments(
             retry = rollout_status.retry_command(draft.plan.name, draft.plan.version)
             terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
         try:
-            rotation_watch.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
+            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
         except CommandExit as error:
-            if error.code == ExitCode.INTERRUPTED:
-                raise
             terminal.print_message(str(error))
             failed.append(error)
     if failed:

@@ -7,9 +7,9 @@ from edge.ctl.apply import build_pins, fleet_file, folder, pins
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.pins import ImagePins
 from edge.ctl.build import hub_images
-from edge.ctl.deploy import watch
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.rollout import all_at_once, outcome
 from edge.documents import Deployment
 from edge.errors import ConfigError
 
@@ -50,8 +50,9 @@ def _is_healthy(fleet: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
     hub = fleet.hub
     name = deployment.name
-    now, _ = watch.all_at_once_rollout_poller(hub, name, deployment.workloads)("", 0.0)
-    waves = hub.get_rollout_status(name)[0] if watch.has_staged_rollout(deployment) else now
+    status, _ = hub.status(name)
+    now = all_at_once.rollout_from_status(status, deployment.workloads) if status else None
+    waves = hub.get_rollout_status(name)[0] if outcome.has_staged_rollout(deployment) else now
     if now is None or waves is None:
         return False
     ran = {names.workload_of(each.slot) for each in now.units if each.proved}

@@ -1,6 +1,5 @@
 """Changes each site's lease quorum members (voters) to match ``fleet.toml``, one at a time."""
 
-import time
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
@@ -13,6 +12,8 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.operation import Precondition
 from edge.documents import Node
 from edge.trust import authority
 
@@ -66,18 +67,16 @@ def wait_for_voter_majority(fleet: Fleet, site: str, timeout: float) -> None:
 
     Only then is it safe to sign the next change to that list.
     """
-    deadline = time.monotonic() + timeout
-    last_reason = ""
-    while why := voter_status.voter_change_wait_reason(
-        voter_status.site_voter_status(fleet.ledger, site, fleet.hub.nodes())
-    ):
-        if time.monotonic() > deadline:
-            problem = f"cannot change the quorum voters of site {site!r} yet: {why}"
-            raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; run apply again to continue")
-        if why != last_reason:
-            terminal.print_message(f"  voters of {site}: {why}")
-            last_reason = why
-        time.sleep(POLL_INTERVAL)
+    majority = Precondition(
+        name=f"the voters of site {site}",
+        obstacle=voter_status.voter_change_wait_reason,
+        max_interval=POLL_INTERVAL,
+    )
+    poller = loop.periodic(
+        lambda: voter_status.site_voter_status(fleet.ledger, site, fleet.hub.nodes()),
+        can_retry=False,
+    )
+    loop.wait(majority, poller, timeout)
 
 
 def submit_remaining_steps(fleet: Fleet, change: VoterChange, timeout: float) -> None:

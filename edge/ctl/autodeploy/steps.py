@@ -15,7 +15,7 @@ from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.workers import Send
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests, rotation_watch, submission
+from edge.ctl.deploy import manifests, submission
 from edge.ctl.deploy.loading import deployed_reading
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -96,7 +96,7 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
             return
         send(Accepted(parsed.name))
         os.environ["TERM"] = "dumb"  # redrawing the progress would erase log lines
-        rotation_watch.wait_for_deploy(
+        submission.wait_for_deploy(
             fleet, draft, options.timeout, allow_unplaced=options.allow_unplaced
         )
 

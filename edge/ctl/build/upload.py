@@ -1,10 +1,10 @@
 """Uploads the images and layers that the hub lacks. It runs before anything is signed."""
 
-import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import BinaryIO
 
+from edge.api.blobs import BlobQueryResult
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache, hub_images, registry_copy
 from edge.ctl.build.local_images import LocalImage
@@ -13,6 +13,8 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.registry.resolver import ImageResolver, Logins
 from edge.ctl.rollout import old_revisions
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.operation import BestEffort, Progress
 from edge.errors import EdgeError, ImageError, RequestError, TemporaryError
 from edge.model import Image, PlatformImage, Workload
 from edge.model.folders import ARCHIVE_PREFIX
@@ -181,15 +183,20 @@ class ImageUploader:
 
 def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
     """Wait until a follower hub has the images, or warn that only the leader has them."""
-    result = hub.query(images=images)
-    started = time.monotonic()
+    copy: BestEffort[BlobQueryResult] = BestEffort(
+        name="the copy to a second hub",
+        is_reached=lambda result: not (result.single_copy and result.replicating),
+        limit=SECOND_COPY_TIMEOUT,
+        min_interval=0.05,
+    )
+    poller = loop.periodic(lambda: hub.query(images=images), can_retry=False)
     with progress_bar.show_progress("images") as report:
-        while result.single_copy and result.replicating:
-            if (waited := time.monotonic() - started) > SECOND_COPY_TIMEOUT:
-                break
-            report("copying to a second hub", 1 - len(result.single_copy) / len(images))
-            time.sleep(min(0.05 + waited / 10, 1.0))
-            result = hub.query(images=images)
+
+        def show(result: BlobQueryResult, progress: Progress) -> None:
+            if progress.state == "running":
+                report("copying to a second hub", 1 - len(result.single_copy) / len(images))
+
+        result = loop.wait(copy, poller, show=show)
     if result.single_copy:
         count = pluralise(len(result.single_copy), "image")
         problem = f"only the leader hub has {count} so far: no follower has made a second copy"

@@ -31,7 +31,7 @@ PRELOADED_MODULES = (
     # Modules that a deploy otherwise imports while it waits for the hub.
     "edge.ctl.deploy.submission",
     "edge.ctl.deploy.manifests",
-    "edge.ctl.deploy.watch",
+    "edge.ctl.waiting.watch",
 )
 KEY_AGENT_CHECK_INTERVAL = 60.0
 """Seconds between checks that the key agent is still running."""

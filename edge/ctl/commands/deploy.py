@@ -116,11 +116,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         submission.confirm_deploy(draft, is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
-        from edge.ctl.deploy import rotation_watch
-
-        status = rotation_watch.wait_for_deploy(
-            fleet, draft, timeout, allow_unplaced=allow_unplaced
-        )
+        status = submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
     if opts.is_json:
         from edge.ctl.output import tables
 
@@ -140,12 +136,12 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
     On a terminal, it shows the effects and asks for confirmation first. While a device still
     reports a deleted deployment, this signs the deletion again.
     """
-    from edge.ctl.deploy import watch
     from edge.ctl.deploy.previews import network_policy
     from edge.ctl.fleet import countersigning
     from edge.ctl.fleet.fleet import open_fleet
     from edge.ctl.output.exits import not_found
     from edge.ctl.rollout import drain_status
+    from edge.ctl.waiting import watch
 
     with open_fleet(opts.context) as fleet:
         deployments = fleet.snapshot.deployments()
@@ -165,5 +161,5 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
             click.confirm(f"Delete {name}?", abort=True, err=True)
         tombstone = fleet.build_deployment_tombstone(name)
         fleet.submit(tombstone)
-        watch.wait_until_deleted(fleet.hub, name, tombstone.version, timeout)
+        watch.wait_for_deletion(fleet.hub, name, tombstone.version, timeout)
     terminal.print_message(f"{name}: deleted")

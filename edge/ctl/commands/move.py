@@ -5,9 +5,8 @@ from collections.abc import Sequence
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy import submission
 from edge.ctl.deploy.planning import planner, reattach
-from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.options import (
@@ -20,9 +19,11 @@ from edge.ctl.options import (
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, targets
-from edge.ctl.rollout import move_checks, move_progress
+from edge.ctl.rollout import move_checks
 from edge.ctl.rollout.move_checks import PlacementSnapshot
-from edge.ctl.rollout.move_progress import MoveTracker
+from edge.ctl.waiting import moves, watch
+from edge.ctl.waiting.deploy import Reassignment, deploy_steps
+from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.names import Slot, deployment_of
 from edge.text_utils import join_truncated
 
@@ -77,10 +78,8 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
                 return
             tracker = _request_data_move(fleet, rows, snapshot, unit, target)
         tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
-        problems = watch.wait_until_moved(fleet.hub, tracker, f"the move of {subject}", timeout)
-    if problems:
-        why = "; ".join(sorted(set(problems.values())))
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot move {subject} to {target}: {why}")
+        operation = Move(name=f"the move of {subject} to {target}", tracker=tracker)
+        watch.wait_for_move(fleet.hub, operation, timeout)
     terminal.print_message(f"{subject}: moved to {target} with its data")
 
 
@@ -115,8 +114,7 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
         (row.name, status)
         for row in rows.nodes
         for status in (row.data or () if row.reporting else ())
-        if move_progress.is_in_progress(status)
-        and deployment_of(status.slots[0]) == deployment_of(unit[0])
+        if moves.is_in_progress(status) and deployment_of(status.slots[0]) == deployment_of(unit[0])
     ]
     for node, status in running:
         if unit[0] in status.slots and status.target == target != node:
@@ -144,10 +142,9 @@ def _move_without_data(
     problem = f"cannot move {slot} to {target}"
     draft = reattach.prepare_reassignment(fleet, rows, slot, target, problem)
     submission.sign_and_submit_deploy(fleet, draft)
-    status = watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=True)
-    if device_rows.devices_by_replica(status.replicas, status.name).get(slot) != target:
-        advice = f"try again, or see `edgectl why {slot}`"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: it stayed on its device; {advice}")
+    steps = deploy_steps(draft.deployment, allow_unplaced=True)
+    steps.append(Reassignment(deployment=draft.deployment, slot=slot, target=target))
+    watch.wait_for_revision(fleet, steps, timeout)
 
 
 def _request_data_move(
@@ -160,5 +157,5 @@ def _request_data_move(
         requests={source: draft.deployment.version},
         moving={*unit},
         target=target,
-        old_failures=move_progress.failed_moves(rows.nodes, (source,)),
+        old_failures=moves.failed_moves(rows.nodes, (source,)),
     )

@@ -1,16 +1,15 @@
 """`edgectl node`: approves, labels, cordons, drains, reboots and revokes devices."""
 
 import sys
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import closing
 
 import click
 
 from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import watch
 from edge.ctl.deploy.previews import evictions
-from edge.ctl.fleet import approval, device_rows
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -18,19 +17,16 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import drain_status, move_checks, move_progress
+from edge.ctl.rollout import drain_status, move_checks
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
-from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.secrets.rotation_advice import print_rotation_advice
+from edge.ctl.waiting import loop, moves, watch
+from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
+from edge.ctl.waiting.moves import MoveTracker
 from edge.documents import Node, Scheduling
-from edge.placement.left_behind import LeftBehindVolume
 from edge.text_utils import join_truncated
 from edge.trust import approvals
 
-LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
-KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
-VOLUME_REPORT_TIMEOUT = 10.0
-"""Seconds for a device to report that it no longer has the volumes that it moved."""
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
@@ -168,31 +164,26 @@ def drain(
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}; {advice}")
         versions = _submit_drain(fleet, devices, node_rows, modes, leave_data=leave_data)
         _describe_drain(snapshot, rows, modes, plan)
-        staying = plan.staying
-        subject = ", ".join(modes)
         if wait:
             tracker = MoveTracker(
                 requests=versions,
                 moving={*plan.moving},
-                leaves_data=leave_data,
                 jobs={slot for slot, held in snapshot.current.items() if held.workload.run},
                 staying=plan.staying,
                 unconfirmed=plan.unconfirmed,
-                old_failures=move_progress.failed_moves(node_rows, names),
+                old_failures=moves.failed_moves(node_rows, names),
             )
-            retried = {e.name for e in devices if e.node and e.node.scheduling == "drained"}
-            staying = _wait_for_drain(fleet, tracker, rows, retried, timeout)
-    advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
-    if staying and wait:
-        problem = f"still running on {subject}: {move_progress.format_problems(staying)}"
-        if staying.keys() - plan.staying.keys():
-            advice = "drain again to retry the move"
-        message = f"cannot finish draining: {problem}; {advice}"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
-    if staying:
-        terminal.print_message(f"still running on {subject}: {join_truncated(staying)}; {advice}")
-    elif wait:
-        terminal.print_message(f"{subject}: drained")
+            operation = Drain(
+                tracker=tracker,
+                ledger=fleet.ledger,
+                before=rows,
+                retried={e.name for e in devices if e.node and e.node.scheduling == "drained"},
+                leaves_data=leave_data,
+            )
+            watch.wait_for_move(fleet.hub, operation, timeout)
+        elif staying := join_truncated(plan.staying):
+            advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
+            terminal.print_message(f"still running on {', '.join(modes)}: {staying}; {advice}")
 
 
 @node.command()
@@ -206,7 +197,8 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
     minutes for their device. The command stops at the first device that does not return (exit code
     7), or whose replicas do not become healthy (6).
     """
-    from edge.ctl.remote.reboot import describe_downtime, reboot_device
+    from edge.ctl.remote.reboot import describe_downtime, request_reboot
+    from edge.ctl.waiting.reboot import Reboot
 
     with open_fleet(opts.context) as fleet:
         _find(fleet, names)
@@ -216,7 +208,10 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
             for line in describe_downtime(fleet, rows[name], rows.values()):
                 terminal.print_message(line)
         for name in dict.fromkeys(names):
-            reboot_device(fleet, name, now=now)
+            unhealthy = {e.slot for e in fleet.hub.replicas() if e.node == name and not e.healthy}
+            with closing(request_reboot(fleet, name, now=now)) as reports:
+                poller = loop.periodic(reports.__next__, can_retry=False)
+                loop.wait(Reboot(node=name, unhealthy_before=unhealthy), poller)
 
 
 @node.command()
@@ -254,55 +249,6 @@ def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling
     _submit(fleet, documents, lambda _: scheduling)
 
 
-def _wait_for_drain(
-    fleet: Fleet,
-    tracker: MoveTracker,
-    before: Sequence[ReplicaRow],
-    retried: Collection[str],
-    timeout: float | None,
-) -> Mapping[str, str]:
-    """Wait until a drain has ended; return why each replica stays that did not move."""
-    names = tracker.requests.keys()
-    staying = watch.wait_until_moved(
-        fleet.hub, tracker, f"the drain of {', '.join(names)}", timeout
-    )
-    for row in drain_status.unscheduled_after_drain(before, fleet.hub.replicas(), names):
-        terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
-    if not tracker.leaves_data:
-        slots = {*tracker.moving, *tracker.staying} - staying.keys()
-        _check_data_has_moved(fleet, names, slots, () if staying else retried)
-    return staying
-
-
-def _check_data_has_moved(
-    fleet: Fleet, names: Collection[str], slots: Collection[str], retried: Collection[str]
-) -> None:
-    """Warn of data left on drained devices; fail if one of ``slots`` should have kept it.
-
-    That happens if a replica fails over during its move. Any data left on a ``retried`` device
-    fails too, so that repeating a failed drain does not turn it into a success.
-    """
-    unexpected: list[LeftBehindVolume] = []
-    deadline = time.monotonic() + VOLUME_REPORT_TIMEOUT
-    while True:
-        replicas = fleet.hub.replicas()
-        volumes = device_rows.volumes_of_moved_replicas(fleet.hub.nodes(), replicas, fleet.ledger)
-        left = [each for each in volumes if each.node in names]
-        assigned = {(row.slot, row.node) for row in replicas if row.wanted}
-        # A replica that is back on the drained device leaves no volume behind, but has not moved.
-        returned = [e for e in unexpected if (e.slot, e.node) in assigned and e not in left]
-        unexpected = returned + [e for e in left if e.slot in slots or e.node in retried]
-        if not unexpected or time.monotonic() >= deadline:
-            break
-        time.sleep(watch.RETRY_INTERVAL)
-    for volume in left:
-        terminal.print_message(f"warning: {volume.summary}")
-    if unexpected:
-        problem = f"{join_truncated([e.name for e in unexpected])} did not move; keep the device"
-        message = f"cannot finish draining: {problem}, and run `edgectl doctor` for the remedies"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
-
-
 def _submit_drain(
     fleet: Fleet,
     devices: Collection[EnrolledDevice],
@@ -325,7 +271,7 @@ def _submit_drain(
             leave_data=leave_data,
             move_data=mode,
         )
-        is_retry = (mode or leave_data) and move_progress.failed_moves(rows, (device.name,))
+        is_retry = (mode or leave_data) and moves.failed_moves(rows, (device.name,))
         if device.node and _is_unchanged(device, document) and not is_retry:
             terminal.print_message(f"{device.name} is drained already")
             document = device.node

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from edge.ctl.build import hub_images, origins
 from edge.ctl.commands.plan import exit_if_changed
 from edge.ctl.commands.scale import ALLOW_UNPLACED_OPTION, NAME_ARGUMENT
-from edge.ctl.deploy import watch
 from edge.ctl.deploy.planning import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
@@ -18,6 +17,8 @@ from edge.ctl.release import image_lookup, signing
 from edge.ctl.release.image_lookup import ReleaseImages
 from edge.ctl.rollout import old_revisions
 from edge.ctl.rollout.current_revision import CurrentRevision, fetch_current
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.deploy import deploy_steps
 from edge.documents import Deployment, RestrictedKey
 from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
@@ -82,9 +83,8 @@ def release(  # noqa: PLR0913 - one parameter for each option
         if images and not check:
             revision = _submit(fleet, current, lookup, images, _one_line(note))
         if not check and (images or not current.is_rolled_back):
-            status = watch.wait_until_deployed(
-                fleet, revision, timeout, allow_unplaced=allow_unplaced
-            )
+            steps = deploy_steps(revision, allow_unplaced=allow_unplaced)
+            status = watch.wait_for_revision(fleet, steps, timeout)
             replicas = [tables.replica_to_json(row) for row in status.replicas]
     if opts.is_json:
         changed = {workload: image.pinned for workload, image in images.items()}

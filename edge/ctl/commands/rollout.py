@@ -1,5 +1,6 @@
 """`edgectl rollout`: watches, pauses, promotes and rolls back rollouts."""
 
+import math
 import sys
 import time
 from collections.abc import Callable
@@ -10,17 +11,19 @@ import msgspec
 
 from edge import rollout_status, secret_rotation
 from edge.ctl.build import origins
-from edge.ctl.deploy import rotation_watch, submission, watch
+from edge.ctl.deploy import submission
 from edge.ctl.deploy.planning import overrides, planner, undo
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
-from edge.ctl.output import live, tables, terminal
+from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.secrets import rotation
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.deploy import RevisionStep, Rotation, ScaleDown, Update, deploy_steps
 from edge.documents import Control, Deployment
 from edge.errors import EdgeError
 from edge.text_utils import replace_unprintable
@@ -69,20 +72,12 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
     """
     with open_fleet(opts.context) as fleet:
         newest = fleet.snapshot.require_deployment(name)
-        ask: watch.PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
-        if not watch.has_staged_rollout(newest):
-            ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
-        view = live.create_progress_view()
-        on_change = _change_printer(opts)
-        began = time.monotonic()
+        steps: list[RevisionStep] = [Update(deployment=newest)]
         if secret_rotation.services_with_secrets(newest):
-            rotation_watch.wait_until_rotated(fleet.hub, name, timeout)
-            timeout = timeout and max(1, round(timeout - time.monotonic() + began))
-        with watch.reporting_data(fleet, newest):
-            last = watch.watch_rollout(
-                ask, name, newest.version, view, timeout=timeout, on_change=on_change
-            )
-    terminal.print_message(outcome.format_rollout_success(last))
+            steps.insert(0, Rotation(deployment=newest))
+        if timeout is None and not outcome.has_staged_rollout(newest):
+            timeout = math.inf
+        watch.wait_for_revision(fleet, steps, timeout, _change_printer(opts))
 
 
 @rollout.command()
@@ -152,11 +147,11 @@ def roll_back(
         submission.confirm_deploy(draft, is_yes=yes, is_shown=True)
         submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
-        if stopped := [each.name for each in deployed.workloads if overrides.is_stopped(each)]:
-            limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
-            if not watch.has_staged_rollout(deployed):
-                watch.wait_until_scaled_down(fleet.hub, deployed, limit, stopped)
-        watch.wait_until_deployed(fleet, deployed, timeout, allow_unplaced=False)
+        steps = deploy_steps(deployed)
+        stopped = [each.name for each in deployed.workloads if overrides.is_stopped(each)]
+        if stopped and not outcome.has_staged_rollout(deployed):
+            steps.insert(0, ScaleDown(deployment=deployed, reduced=stopped))
+        watch.wait_for_revision(fleet, steps, timeout)
     if opts.is_json:
         terminal.print_data(opts.format_data({"name": name, "version": deployed.version}))
 
@@ -260,7 +255,7 @@ def _describe_data(fleet: Fleet, view: RolloutView) -> list[str]:
     has_failed = view.phase in rollout_status.ROLLED_BACK_PHASES or outcome.failed_replicas(view)
     if not has_failed or view.version == 1:
         return []
-    from edge.ctl.deploy import data_report
+    from edge.ctl.waiting import data_report
 
     try:
         deployment = fleet.snapshot.require_deployment(view.name)

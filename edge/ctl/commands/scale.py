@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import control_labels, manifest, rollout_status
 from edge.api.deployments import Status
 from edge.ctl.apply import export
-from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy import submission
 from edge.ctl.deploy.planning import overrides, planner
 from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
 from edge.ctl.deploy.previews import data_warnings
@@ -22,7 +22,10 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import all_at_once, old_revisions
+from edge.ctl.rollout import all_at_once, old_revisions, outcome
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.deploy import RevisionStep, ScaleDown, deploy_steps
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.workloads import REPLICAS_MAX
@@ -33,7 +36,7 @@ NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 TIMEOUT_OPTION = click.option(
     "--timeout",
     type=DURATION_PARAM,
-    default=watch.DEFAULT_WATCH_TIMEOUT,
+    default=DEFAULT_TIMEOUT,
     help="How long to wait (default: 120s).",
 )
 YES_OPTION = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
@@ -147,15 +150,15 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         reduced = _reduced_workloads(newest, signed, request)
-        status = watch.wait_until_scaled_down(fleet.hub, signed, request.timeout, reduced)
+        steps: list[RevisionStep] = [ScaleDown(deployment=signed, reduced=reduced)]
+        if not request.is_stop:
+            steps += deploy_steps(signed, allow_unplaced=request.allow_unplaced)
+        status = watch.wait_for_revision(fleet, steps, request.timeout)
         if request.is_stop:
             advice = f"`edgectl start {request.target}` starts it again"
             is_resumable = any(map(overrides.is_stopped, _select_workloads(signed, request)))
             terminal.print_message(f"{request.target}: stopped{f'; {advice}' * is_resumable}")
         else:
-            status = watch.wait_until_deployed(
-                fleet, signed, request.timeout, allow_unplaced=request.allow_unplaced
-            )
             _warn_of_missing_data(draft, status)
     if opts.is_json:
         rows = [tables.replica_to_json(row) for row in status.replicas]
@@ -190,7 +193,7 @@ def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest)
 
     Signing an unfinished revision again would skip its remaining waves and its promotion.
     """
-    if not watch.has_staged_rollout(newest):
+    if not outcome.has_staged_rollout(newest):
         return newest
     name = newest.name
     rollout, _ = fleet.hub.get_rollout_status(name)

@@ -7,7 +7,6 @@ from typing import Any
 import click
 
 from edge import files
-from edge.ctl.deploy import rotation_watch, watch
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
@@ -25,6 +24,8 @@ from edge.ctl.secrets import (
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.deploy import Rotation
 from edge.documents import Deployment
 from edge.errors import StoreError
 from edge.registry import access
@@ -110,9 +111,7 @@ def _require_not_running(fleet: Fleet, name: str) -> None:
 def _wait_for_rotation(
     fleet: Fleet, deployment: Deployment, workloads: set[str], timeout: float | None
 ) -> None:
-    if timeout is None and deployment.rollout is None:
-        timeout = watch.DEFAULT_WATCH_TIMEOUT
-    rotation_watch.wait_until_rotated(fleet.hub, deployment.name, timeout, workloads)
+    watch.wait_for_revision(fleet, [Rotation(deployment=deployment, workloads=workloads)], timeout)
     terminal.print_message(f"{deployment.name}: the replicas are healthy with the new value")
 
 

@@ -1,7 +1,5 @@
 """`edgectl site`: manages a site's DNS, and the devices that vote in its failover quorum."""
 
-import time
-
 import click
 
 from edge.api.nodes import NodeRow
@@ -15,6 +13,9 @@ from edge.ctl.net import dns_status
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.loop import Poller
+from edge.ctl.waiting.operation import BestEffort
 from edge.documents import SiteSettings, Voters
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
@@ -91,15 +92,13 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
 
 def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> list[NodeRow]:
     """Return a site's devices once the online ones report a DNS status, or after the timeout."""
-    deadline = time.monotonic() + timeout
-    rows, etag = fleet.hub.list_nodes_if_changed("", 0.0)
-    while True:
-        devices = dns_status.site_devices(rows or (), site_name)
-        remaining = deadline - time.monotonic()
-        if remaining <= 0 or not any(map(dns_status.is_awaited, devices)):
-            return devices
-        changed, etag = fleet.hub.list_nodes_if_changed(etag, remaining)
-        rows = changed or rows
+
+    def has_all_reports(rows: tuple[NodeRow, ...]) -> bool:
+        return not any(map(dns_status.is_awaited, dns_status.site_devices(rows, site_name)))
+
+    reports = BestEffort(name="the start of DNS", is_reached=has_all_reports, limit=timeout)
+    rows = loop.wait(reports, Poller(fleet.hub.list_nodes_if_changed, can_retry=False))
+    return dns_status.site_devices(rows, site_name)
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:

@@ -10,16 +10,19 @@ from msgspec.structs import replace
 
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.commands.image import RECIPES_OPTION
-from edge.ctl.deploy import watch
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.upgrade import orders, plan, progress, sources, upgrade_file
+from edge.ctl.upgrade import orders, plan, sources, upgrade_file
 from edge.ctl.upgrade.bridge_plan import BridgeOptions, bridge_fleet
 from edge.ctl.upgrade.release_store import LocalRelease
 from edge.ctl.upgrade.session import STREAM, UpgradeSession, confirm
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.loop import Poller
+from edge.ctl.waiting.operation import Progress
+from edge.ctl.waiting.upgrade import FleetUpgrade, format_progress
 from edge.documents.upgrades import Upgrade
 from edge.errors import ManifestError
 from edge.image.content import systems
@@ -139,7 +142,7 @@ def status(opts: GlobalOptions) -> None:
     """Show the progress of the newest upgrade."""
     with open_fleet(opts.context) as fleet:
         current = fleet.hub.get_upgrade_progress()[0] or UpgradeProgress()
-    text = "\n  ".join(progress.format_progress(current))
+    text = "\n  ".join(format_progress(current))
     if names := join_truncated(current.without_updater):
         text += f"\n  no updater: {names}"
     opts.print_result(current, text)
@@ -269,24 +272,17 @@ def _watch(
     is_abort: bool = False,
 ) -> UpgradeProgress:
     """Return the final progress of a successful upgrade; with ``opts``, stream the changes."""
-    poller = watch.LongPoller(fleet.hub.get_upgrade_progress, timeout)
     view = live.create_progress_view()
-    subject = f"upgrade {signed.target}"
-    lines: list[str] = []
-    try:
-        while poller.seconds_left > 0:
-            current = poller.poll(watch.LONG_POLL_SECONDS)
-            if current is None or current.version < signed.version:
-                continue
-            lines = progress.format_progress(current)
-            view.show([f"  {line}" for line in lines], lines)
-            if opts and opts.is_json:
-                terminal.print_data(opts.format_stream_item(current))
-            if summary := progress.check_outcome(current, signed.target, is_abort=is_abort):
-                for line in (*progress.format_left_out(current), summary):
-                    terminal.print_message(line)
-                return current
-    except KeyboardInterrupt as stop:
-        problem = f"stopped watching; {subject} continues: see `edgectl upgrade status`"
-        raise CommandExit(ExitCode.INTERRUPTED, problem) from stop
-    raise watch.timed_out(subject, timeout or 0.0, tuple(lines[:5]))
+    shown = None
+
+    def show(status: UpgradeProgress, progress: Progress) -> None:
+        nonlocal shown
+        if status == shown or not progress.lines:
+            return
+        shown = status
+        view.show([f"  {line}" for line in progress.lines], progress.lines)
+        if opts and opts.is_json:
+            terminal.print_data(opts.format_stream_item(status))
+
+    operation = FleetUpgrade(target=signed.target, version=signed.version, is_abort=is_abort)
+    return loop.wait(operation, Poller(fleet.hub.get_upgrade_progress), timeout, show)

@@ -188,9 +188,10 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     Data that the replica has written on its current device stays there, and is neither merged nor
     deleted. This deploys a new revision, and has the exit codes of `edgectl deploy`.
     """
-    from edge.ctl.deploy import submission, watch
+    from edge.ctl.deploy import submission
     from edge.ctl.deploy.planning.reattach import prepare_volume_reattach
     from edge.ctl.rollout import current_revision
+    from edge.ctl.waiting import deploy, watch
 
     wanted, node = volumes.parse_reference(name)
     if not node:
@@ -214,4 +215,4 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         if not yes and sys.stdin.isatty():
             click.confirm("Move the replica?", abort=True, err=True)
         submission.sign_and_submit_deploy(fleet, draft)
-        watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=False)
+        watch.wait_for_revision(fleet, deploy.deploy_steps(draft.deployment), timeout)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from edge import units
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import submission, watch
+from edge.ctl.deploy import submission
 from edge.ctl.deploy.planning import planner, reattach
 from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
@@ -19,10 +19,11 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.rollout import current_revision
-from edge.ctl.rollout.move_progress import MoveTracker
-from edge.ctl.rollout.promotion_progress import PromotionTracker
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.moves import Move, MoveTracker
+from edge.ctl.waiting.promotion import PromotionTracker
 from edge.documents import Deployment
 from edge.placement import data_moves, slot_kinds
 from edge.placement.volumes import named_volumes
@@ -147,7 +148,7 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         submission.sign_and_submit_deploy(fleet, promotion.draft)
     if promotion.tracker is not None:
         subject = f"the start of {slot} on the promoted data"
-        watch.wait_until_moved(fleet.hub, promotion.tracker, subject, timeout)
+        watch.wait_for_move(fleet.hub, Move(name=subject, tracker=promotion.tracker), timeout)
         state = "ready to run" if promotion.is_job else "healthy"
         terminal.print_message(f"{slot}: {state} on the promoted data")
     elif slot:
@@ -155,7 +156,8 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         tracker = MoveTracker(
             requests={}, moving={slot, *promotion.services}, target=node, jobs=jobs
         )
-        watch.wait_until_moved(fleet.hub, tracker, f"the start of {slot} on {node}", timeout)
+        start = Move(name=f"the start of {slot} on {node}", tracker=tracker)
+        watch.wait_for_move(fleet.hub, start, timeout)
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
 
 

@@ -16,9 +16,9 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import backups, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
-from edge.ctl.rollout.promotion_progress import PromotionTracker
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow
+from edge.ctl.waiting.promotion import PromotionTracker
 from edge.errors import EdgeError
 from edge.model import Workload
 from edge.remote.bodies import PromoteVolumeRequest, RestoreVolumeRequest, VolumeRequest

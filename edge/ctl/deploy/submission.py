@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 import click
 
+from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
@@ -170,3 +171,19 @@ def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
     for name in draft.secret_changes.missing:
         step = f"`edgectl secret set {name} --from-file FILE`"
         terminal.print_message(f"  waiting for secret {name}: run {step}")
+
+
+def wait_for_deploy(
+    fleet: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
+) -> Status:
+    """Wait until a submitted deploy has succeeded; raise on any other outcome."""
+    from edge.ctl.waiting import deploy, watch  # imported while the devices are at work
+
+    steps = deploy.deploy_steps(
+        draft.deployment,
+        allow_unplaced=allow_unplaced,
+        is_compose=draft.is_compose,
+        is_new=draft.plan.is_new_version,
+        before=draft.before,
+    )
+    return watch.wait_for_revision(fleet, steps, timeout)

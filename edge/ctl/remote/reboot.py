@@ -1,8 +1,7 @@
-"""Reboots a device through a remote call, and waits until it is back."""
+"""Reboots a device through a remote call, and reads its progress."""
 
 import os
-import time
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 
 import msgspec
 from msgspec.structs import replace
@@ -11,26 +10,19 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
 from edge.errors import EdgeError
 from edge.names import NodeName
 from edge.placement import volumes
-from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress, RebootRequest
+from edge.remote.bodies import RebootProgress, RebootRequest
 from edge.text_utils import join_truncated
 
 SILENCE_TIMEOUT = 6.0
 """Seconds without progress after which the call is opened again; a device reports every 2 s."""
-RETRY_DELAY = 1.0
 DOWNTIME_SCHEMA = 11
 """The schema version of the first release that leaves a rebooting neighbour's data alone."""
 CONNECTION_ERRORS = frozenset({ExitCode.UNREACHABLE, ExitCode.TIMED_OUT})
-MESSAGES = {
-    "preparing": "handing over replicas",
-    "rebooting": "rebooting",
-    "recovering": "booted, waiting for its replicas",
-}
 
 
 def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) -> Iterator[str]:
@@ -75,29 +67,23 @@ def _find_obstacles(
     return obstacles
 
 
-def reboot_device(fleet: Fleet, node: str, *, now: bool) -> None:
-    """Return once the device and its replicas are back; raise `CommandExit` otherwise."""
+def request_reboot(
+    fleet: Fleet, node: str, *, now: bool
+) -> Generator[RebootProgress | None, None, None]:
+    """Yield the device's reports, and None whenever the call has to be opened again."""
     request = RebootRequest(id=os.urandom(8).hex(), now=now)
-    last = None
-    was_unhealthy = {e.slot for e in fleet.hub.replicas() if e.node == node and not e.healthy}
-    heard_at = time.monotonic()
-    while time.monotonic() - heard_at < REBOOT_DEADLINE:
+    has_answered = False
+    while True:
         try:
             for progress in _read_progress(fleet, node, request):
-                if progress.state == "back":
-                    return _report_return(node, set(progress.replicas) - was_unhealthy)
-                if progress != last:
-                    _print(node, progress)
+                has_answered = True
                 has_started = progress.state in {"rebooting", "recovering"}
                 request = replace(request, has_started=has_started)
-                last = progress
-                heard_at = time.monotonic()
+                yield progress
         except EdgeError as error:
-            if last is None or exit_code_for(error) not in CONNECTION_ERRORS:
+            if not has_answered or exit_code_for(error) not in CONNECTION_ERRORS:
                 raise
-        time.sleep(RETRY_DELAY)
-    problem = f"{node} has not answered for {REBOOT_DEADLINE / 60:g} minutes"
-    raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {node}`")
+        yield None
 
 
 def _read_progress(fleet: Fleet, node: str, request: RebootRequest) -> Iterator[RebootProgress]:
@@ -110,15 +96,3 @@ def _read_progress(fleet: Fleet, node: str, request: RebootRequest) -> Iterator[
         except (TimeoutError, CommandExit) as error:
             if isinstance(error, CommandExit) and not stream.was_cancelled:
                 raise
-
-
-def _print(node: str, progress: RebootProgress) -> None:
-    if text := MESSAGES.get(progress.state, progress.reason):
-        terminal.print_message(f"{node}: {text}")
-
-
-def _report_return(node: str, broken: set[str]) -> None:
-    if broken:
-        problem = f"{node} is back, but these are not healthy: {', '.join(sorted(broken))}"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl ps`")
-    terminal.print_message(f"{node}: back")

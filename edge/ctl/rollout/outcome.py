@@ -15,6 +15,7 @@
 import msgspec
 
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
+from edge.documents import Deployment
 from edge.names import Slot, replica_of
 from edge.rollout_status import (
     ROLLED_BACK_PHASES,
@@ -71,6 +72,11 @@ RolloutOutcome = (
     | RolloutStalled
     | RolloutSuperseded
 )
+
+
+def has_staged_rollout(deployment: Deployment) -> bool:
+    """Return whether a deployment rolls out in waves, which needs a revision to roll back to."""
+    return deployment.rollout is not None and deployment.fallback > 0
 
 
 def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:

@@ -4,9 +4,7 @@ The release travels through the hub as a copy into a volume, in parts so that it
 the device's own answer to a signed call counts as success.
 """
 
-import itertools
 import tarfile
-import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -16,13 +14,15 @@ from msgspec import Struct, field
 from edge import manifest
 from edge.api.nodes import NodeRow
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
-from edge.ctl.deploy import manifests, submission, watch
+from edge.ctl.deploy import manifests, submission
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
 from edge.ctl.upgrade import bridge_jobs
 from edge.ctl.upgrade.bridge_jobs import VOLUME, DeviceStatus
+from edge.ctl.waiting import loop, watch
+from edge.ctl.waiting.operation import Precondition
 from edge.errors import EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import CopyVolumeRequest, RunJobRequest, VolumeRequest
@@ -60,7 +60,7 @@ def remove_jobs(fleet: Fleet, nodes: Collection[str]) -> None:
     tombstone = fleet.build_deployment_tombstone(DEPLOYMENT)
     fleet.submit(tombstone)
     with suppress(EdgeError):
-        watch.wait_until_deleted(fleet.hub, DEPLOYMENT, tombstone.version, JOB_TIMEOUT)
+        watch.wait_for_deletion(fleet.hub, DEPLOYMENT, tombstone.version, JOB_TIMEOUT)
     volume = VolumeRequest(deployment=DEPLOYMENT, volume=VOLUME)
     for node in nodes:
         try:
@@ -171,23 +171,30 @@ class Bridge(Struct, kw_only=True):
             self.committed.append(node)
 
     def _settled_status(self, node: str, timeout: float, *, may_be_switching: bool) -> DeviceStatus:
-        ends_at = time.monotonic() + timeout
-        for attempt in itertools.count():
-            try:
-                row = next((e for e in self.fleet.hub.nodes() if e.name == node), None)
-                problem = "it has not finished" if row and row.reporting else "it is offline"
-                is_busy = row is None or (is_on_trial(row) and not may_be_switching)
-                if row and row.reporting and not (is_busy or self._is_installing(node)):
-                    status = bridge_jobs.parse_status(self._run_job(node, "status")[1])
-                    if may_be_switching or not status.is_switching:
-                        return status
-            except EdgeError as error:
-                problem = str(error)
-            if time.monotonic() > ends_at:
-                break
-            time.sleep(min(attempt + 1, POLL_INTERVAL))
-        problem = f"gave up waiting for {node}: {problem}; {RESUME_HINT}"
-        raise CommandExit(ExitCode.TIMED_OUT, problem)
+        answer: Precondition[DeviceStatus | str] = Precondition(
+            name=node,
+            obstacle=lambda status: status if isinstance(status, str) else "",
+            max_interval=POLL_INTERVAL,
+        )
+        poller = loop.periodic(lambda: self._query(node, may_be_switching=may_be_switching))
+        status = loop.wait(answer, poller, timeout)
+        assert isinstance(status, DeviceStatus)  # noqa: S101 - text is an obstacle
+        return status
+
+    def _query(self, node: str, *, may_be_switching: bool) -> DeviceStatus | str:
+        """Return the device's settled status, or why it has none yet."""
+        try:
+            row = next((e for e in self.fleet.hub.nodes() if e.name == node), None)
+            if row is None or not row.reporting:
+                return "it is offline"
+            is_busy = is_on_trial(row) and not may_be_switching
+            if not (is_busy or self._is_installing(node)):
+                status = bridge_jobs.parse_status(self._run_job(node, "status")[1])
+                if may_be_switching or not status.is_switching:
+                    return status
+        except EdgeError as error:
+            return str(error) or "it does not answer"
+        return "it has not finished"
 
     def _is_installing(self, node: str) -> bool:
         rows = self.fleet.hub.replicas(DEPLOYMENT)

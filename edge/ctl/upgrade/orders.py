@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.upgrade import progress as progress_rules
 from edge.ctl.upgrade.plan import kind_of
+from edge.ctl.waiting import upgrade as progress_rules
 from edge.documents.upgrades import RELEASES_MAX, Release, Upgrade
 from edge.upgrades.states import ACTIVE_STATES, UpgradeState
 

@@ -6,22 +6,15 @@ The devices only send reports, and answer remote calls from a table.
 import pytest
 
 from edge import control_labels
-from edge.ctl.deploy import watch
 from edge.ctl.deploy.planning import reattach
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
+from edge.ctl.waiting import watch
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import Replicate
 from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders, scripted_site
-from tests.support.scripted_site import (
-    COPY,
-    DB,
-    DEVICES,
-    LISTED,
-    data_status,
-    db,
-)
+from tests.support.scripted_site import COPY, DB, DEVICES, LISTED, data_status, db
 
 pytestmark = pytest.mark.slow
 
@@ -181,12 +174,15 @@ def test_a_move_sends_the_secrets_to_its_target(site, tmp_path):
 
 
 def test_a_replica_without_data_is_reassigned_at_once(site, monkeypatch):
-    def deployed(fleet, *_, **__):
-        site.report("n1")
-        return fleet.hub.status("shop")[0]
-
     site.deploy(db(volumes=()))
-    monkeypatch.setattr(watch, "wait_until_deployed", deployed)
+    wait = watch.wait_for_revision
+
+    def start_and_wait(*arguments):
+        site.report("n1")
+        site.report("n2", DB, term=2)
+        return wait(*arguments)
+
+    monkeypatch.setattr(watch, "wait_for_revision", start_and_wait)
     assert site.run("move shop --to n2") == 0
     assert not control_labels.has_move_request(site.revision.workloads[0])
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from edge.ctl.commands import doctor
-from edge.ctl.deploy import watch
+from edge.ctl.waiting import watch
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from edge.rollout.shapes import Rollout, Wave
@@ -23,7 +23,7 @@ REPLICATE = Replicate()
 
 @pytest.fixture
 def site(tmp_path, monkeypatch, capsysbinary):
-    monkeypatch.setattr(watch, "wait_until_deployed", lambda *_, **__: None)  # it long-polls
+    monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: None)  # it long-polls
     for made in scripted_site.open_site(tmp_path, monkeypatch, capsysbinary):
         made.features.append(VERSIONS_FEATURE)
         made.listed = {"n1": [{**LISTED, "used_by": [DB]}], "n2": [{**COPY, "group": "c"}]}

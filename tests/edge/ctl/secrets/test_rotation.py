@@ -1,6 +1,5 @@
 """What `edgectl` reports about a secret rotation."""
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -8,11 +7,13 @@ import pytest
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl import diagnostics
-from edge.ctl.deploy import rotation_watch
 from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import rotation
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.deploy import DeploymentRows, Rotation, deploy_steps
+from edge.ctl.waiting.operation import Steps
 from node.rollout.secret_rotation import SecretPin, SecretRotation
 from tests.support import builders as a
 from tests.support.rollout_samples import proved, rollout_view
@@ -24,12 +25,9 @@ def row(state: str, number: int = 1, /, **changes: Any) -> ReplicaRow:
     return ReplicaRow(**{**names, **fields, **changes}, revision=1, rotation=state)
 
 
-class Hub:
-    def __init__(self, *rows: ReplicaRow) -> None:
-        self.rows = rows
-
-    def list_replicas_if_changed(self, *_: object):
-        return self.rows, ""
+def deployment_rows(*replicas: ReplicaRow) -> DeploymentRows:
+    status = Status(name="web", version=2, replicas=replicas)
+    return DeploymentRows(status, rollout_view(proved(1), phase="done"))
 
 
 @pytest.mark.parametrize(
@@ -46,7 +44,8 @@ class Hub:
 )
 def test_wait_succeeds_only_if_the_online_replicas_are_healthy_with_the_value(rows, code):
     try:
-        rotation_watch.wait_until_rotated(Hub(*rows), "web", 0.05, {"web"})
+        step = Rotation(deployment=a.deployment("web"), workloads={"web"})
+        loop.wait(step, loop.periodic(lambda: deployment_rows(*rows)), 0)
     except CommandExit as error:
         assert error.code == code  # noqa: PT017
     else:
@@ -93,13 +92,9 @@ def test_only_several_replicas_take_turns(count):
     ("state", "code"), [("failed", ExitCode.ROLLOUT_FAILED), ("baking", ExitCode.TIMED_OUT)]
 )
 def test_compose_deploy_waits_for_the_rotation(is_new, state, code):
-    hub = Hub(row(state))
-    hub.get_rollout_status = lambda *_: (rollout_view(proved(1), phase="done"), "")
-    hub.status = lambda _: (Status(name="web", version=2), "")
     workloads = (a.workload("web", secrets={"pw": "$PW"}),)
     deployment = a.deployment("web", 2, workloads=workloads, rollout=a.rollout(), fallback=1)
-    plan = SimpleNamespace(is_new_version=is_new)
-    draft = SimpleNamespace(deployment=deployment, before=None, plan=plan, is_compose=True)
+    steps = Steps(remaining=deploy_steps(deployment, is_compose=True, is_new=is_new))
     with pytest.raises(CommandExit) as caught:
-        rotation_watch.wait_for_deploy(SimpleNamespace(hub=hub), draft, 0.05, allow_unplaced=False)
+        loop.wait(steps, loop.periodic(lambda: deployment_rows(row(state))), 0)
     assert caught.value.code == code

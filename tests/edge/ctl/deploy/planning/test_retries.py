@@ -7,16 +7,15 @@ from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow, Status
 from edge.ctl.apply import changeset
-from edge.ctl.deploy import watch
 from edge.ctl.deploy.planning import planner, retries
 from edge.ctl.deploy.planning.planner import DeployRequest
 from edge.ctl.fleet.snapshot import FleetStatus
-from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import rollout_text
+from edge.ctl.waiting.deploy import DeploymentRows, deploy_steps
+from edge.ctl.waiting.operation import Steps
 from edge.documents import Scope
 from edge.model import Run
 from edge.rollout.shapes import Wave
-from tests.edge.ctl.deploy.test_watch import FakeHub
 from tests.edge.ctl.fleet.test_overview import REPLICA, findings, summarise, with_workloads
 from tests.support import builders as a
 from tests.support.rollout_samples import bad, proved, rollout_view, unit
@@ -101,20 +100,19 @@ def test_first_revision_that_fails_everywhere_is_no_rollback_target(units, targe
 
 
 def deploy(rollout):
-    fleet = SimpleNamespace(hub=FakeHub(rollout))
-    fleet.hub.status = lambda _: (Status(name="web", version=2), "")
-    return watch.wait_until_deployed(fleet, WEB, None, allow_unplaced=False)
+    rows = DeploymentRows(Status(name="web", version=2), rollout)
+    return Steps(remaining=deploy_steps(WEB)).progress(rows, 0)
 
 
 def test_deploy_fails_if_a_device_works_only_with_the_old_revision():
-    with pytest.raises(CommandExit, match="edgectl rollout undo web --to 2") as caught:
-        deploy(PARTIAL)
-    assert caught.value.code == ExitCode.ROLLOUT_FAILED
+    assert deploy(PARTIAL).state == "failed"
+    assert "edgectl rollout undo web --to 2" in deploy(PARTIAL).summary
 
 
-def test_deploy_only_warns_about_a_device_that_fails_with_both_revisions(capsys):
-    deploy(replace(PARTIAL, units=(proved(1), bad(2, healthy=False))))
-    assert "warning:" in capsys.readouterr().err
+def test_deploy_only_warns_about_a_device_that_fails_with_both_revisions():
+    progress = deploy(replace(PARTIAL, units=(proved(1), bad(2, healthy=False))))
+    assert progress.state == "done"
+    assert "warning:" in progress.summary
 
 
 def test_status_and_doctor_report_a_device_that_rolled_back_alone():

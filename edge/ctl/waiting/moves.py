@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 
-from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
+from edge.ctl.waiting.operation import Operation, Progress
 from edge.model.replication import DataStatus
 from edge.text_utils import join_truncated
 
@@ -18,6 +18,13 @@ STEP_MESSAGES = {
     "handed-over": "data handed over to {target}",
     "starting": "starting on {node}",
 }
+
+
+class FleetRows(Struct, frozen=True, kw_only=True):
+    """The hub's view of all replicas and devices."""
+
+    replicas: Sequence[ReplicaRow]
+    nodes: Sequence[NodeRow]
 
 
 class MoveProgress(Struct, frozen=True, kw_only=True):
@@ -41,8 +48,6 @@ class MoveTracker(Struct, kw_only=True):
     """The replicas that must become healthy on another device."""
     target: str = ""
     """The device that they must reach. "" is a drain, which waits for the other replicas too."""
-    leaves_data: bool = False
-    """Whether the drain was requested with ``--leave-data``."""
     jobs: Collection[str] = ()
     """The replicas that only have to be assigned, because they do not run all the time."""
     staying: Mapping[str, str] = field(default_factory=dict)
@@ -90,18 +95,10 @@ class MoveTracker(Struct, kw_only=True):
             problems=staying | failures,
         )
 
-    def superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
-        """Return how a later command has cancelled or changed the drain, or ""."""
-        for row in () if self.target else nodes:
-            if row.name not in self.requests or row.node_version <= self.requests[row.name]:
-                continue
-            if row.scheduling != "drained" and not is_finished:
-                return f"another command has cancelled it, and {row.name} is {row.scheduling} now"
-            has_data = self.moving or self.staying
-            if has_data and control_labels.drain_leaves_data(row.labels) and not self.leaves_data:
-                change = f"another command has drained {row.name} with --leave-data"
-                return f"{change}, so data may stay there; see `edgectl volumes`"
-        return ""
+    def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
+        """Like `review`, but ignore the devices' reports if no data is expected to move."""
+        nodes = rows.nodes if self.moving or self.unconfirmed else ()
+        return self.review(nodes, rows.replicas, elapsed)
 
     def _may_succeed(self, status: DataStatus) -> bool:
         """Return whether a move is running, unless it looks for a target that cannot exist."""
@@ -128,6 +125,30 @@ class MoveTracker(Struct, kw_only=True):
             if row.wanted and row.node not in self.requests and self.target in {"", row.node}
             if row.healthy or row.slot in self.jobs
         }
+
+
+class Move(Operation[FleetRows], kw_only=True):
+    """A move or a promotion.
+
+    The default timeout restarts while a device is moving data. A large volume can take hours, and
+    the devices limit each step themselves.
+    """
+
+    name: str
+    tracker: MoveTracker
+
+    def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
+        moves = self.tracker.follow(rows, elapsed)
+        if not moves.is_finished:
+            return Progress("running", lines=moves.lines, is_active=moves.is_active)
+        if moves.problems:
+            why = "; ".join(sorted(set(moves.problems.values())))
+            return Progress("failed", f"cannot finish {self.name}: {why}")
+        return Progress("done")
+
+    @property
+    def subject(self) -> str:
+        return self.name
 
 
 def is_in_progress(status: DataStatus) -> bool:

@@ -11,8 +11,8 @@ from msgspec import field
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.rollout.move_progress import MoveProgress, MoveTracker
-from edge.ctl.rollout.stability import SETTLE_AFTER_RESTART_SECONDS
+from edge.ctl.waiting.moves import MoveProgress, MoveTracker
+from edge.ctl.waiting.stability import SETTLE_AFTER_RESTART_SECONDS
 from edge.model import Workload
 
 ReportKey = tuple[str, str, float]

@@ -1,9 +1,12 @@
 """Formats the progress of an upgrade, and decides how a watch ends."""
 
+import math
 from collections import defaultdict
 
+from msgspec.structs import replace
+
 from edge.api.upgrades import UpgradeDeviceRow, UpgradeProgress
-from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.waiting.operation import Operation, Progress
 from edge.text_utils import join_truncated, pluralise
 from edge.upgrades.states import UpgradeState
 
@@ -73,15 +76,39 @@ def format_left_out(progress: UpgradeProgress) -> list[str]:
     return [f"warning: {why}: {join_truncated(names)}" for why, names in groups.items() if names]
 
 
-def check_outcome(progress: UpgradeProgress, target: int, *, is_abort: bool = False) -> str:
-    """Return the summary of a success, or "" while the upgrade runs; raise on other outcomes.
+class FleetUpgrade(Operation[UpgradeProgress], kw_only=True):
+    """An upgrade of the devices; ``version`` is that of its signed order."""
 
-    With ``is_abort``, success means that every device runs its earlier release.
-    """
+    target: int
+    version: int = 0
+    is_abort: bool = False
+    """Whether success means that every device runs its earlier release."""
+
+    def progress(self, status: UpgradeProgress, _elapsed: float, /) -> Progress:
+        if status.version < self.version:
+            return Progress("running")
+        outcome = _classify(status, self.target, is_abort=self.is_abort)
+        warnings = format_left_out(status) if outcome.state == "done" else []
+        return replace(outcome, lines=format_progress(status), notices=warnings)
+
+    @property
+    def subject(self) -> str:
+        return f"upgrade {self.target}"
+
+    @property
+    def advice(self) -> str:
+        return "it continues: see `edgectl upgrade status`"
+
+    @property
+    def default_timeout(self) -> float:
+        return math.inf
+
+
+def _classify(progress: UpgradeProgress, target: int, *, is_abort: bool) -> Progress:
     subject = f"upgrade {target}"
     if progress.target > target:
         problem = f"cannot finish {subject}: upgrade {progress.target} was signed meanwhile"
-        raise CommandExit(ExitCode.OVERTAKEN, problem)
+        return Progress("superseded", problem)
     failed = [each for each in failed_devices(progress) if each.is_revert or not is_abort]
     causes = join_truncated(
         (f"{e.name}: {e.reason or 'no result'}" for e in failed), separator="; "
@@ -90,10 +117,10 @@ def check_outcome(progress: UpgradeProgress, target: int, *, is_abort: bool = Fa
     cannot_revert = any(e.is_revert for e in failed) and set(busy) <= {*failed_devices(progress)}
     match "halted" if progress.phase == "reverting" and cannot_revert else progress.phase:
         case "reverted" if is_abort and not failed:
-            return f"{subject} is undone"
+            return Progress("done", f"{subject} is undone")
         case "complete" if not failed:
             count = sum(each.state == UpgradeState.COMMITTED for each in progress.devices)
-            return f"{subject} committed on {pluralise(count, 'device')}"
+            return Progress("done", f"{subject} committed on {pluralise(count, 'device')}")
         case "paused":
             problem = f"{subject} is paused; continue with `edgectl upgrade resume`"
         case "halted":
@@ -105,5 +132,5 @@ def check_outcome(progress: UpgradeProgress, target: int, *, is_abort: bool = Fa
         case "complete" | "reverted":
             problem = f"{subject} {'was not undone' if is_abort else 'failed'} on {causes}"
         case _:
-            return ""
-    raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
+            return Progress("running")
+    return Progress("failed", problem)

@@ -1,15 +1,10 @@
 """A deploy succeeds only if its replicas stay up."""
 
-from types import SimpleNamespace
-
-import pytest
-
 from edge.api.deployments import FailureRow
-from edge.ctl.deploy import watch
-from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.rollout import stability
-from edge.ctl.rollout.stability import StabilityTracker
-from tests.edge.ctl.deploy.test_watch import FakeHub
+from edge.ctl.waiting import stability
+from edge.ctl.waiting.deploy import DeploymentRows, deploy_steps
+from edge.ctl.waiting.operation import Steps
+from edge.ctl.waiting.stability import StabilityTracker
 from tests.edge.ctl.rollout.test_all_at_once import row, status
 from tests.support import builders as a
 
@@ -63,25 +58,21 @@ def test_unhealthy_service_fails_the_deploy():
     assert not stability.failing_replicas_problem(UP)
 
 
-def deploy(*answers, **options):
-    deployment = a.deployment("web", 2)
-    tracker = StabilityTracker(workloads=deployment.workloads, **options)
-    fleet = SimpleNamespace(hub=FakeHub(*answers))
-    ask = fleet.hub.status
-    fleet.hub.status = lambda name, etag="", wait=0: ask(name, etag, wait)
-    return watch.wait_until_deployed(fleet, deployment, None, allow_unplaced=False, tracker=tracker)
+def deploy(*statuses, **options):
+    """Return the progress after each status, a second apart."""
+    steps = Steps(remaining=deploy_steps(a.deployment("web", 2), **options))
+    return [steps.progress(DeploymentRows(each), now) for now, each in enumerate(statuses)]
 
 
 def test_deploy_does_not_succeed_between_two_crashes():
-    with pytest.raises(CommandExit) as caught:
-        deploy(reported(), None, reported(restarts=4, **DOWN))
-    assert caught.value.code == ExitCode.ROLLOUT_FAILED
+    results = deploy(reported(), reported(), reported(restarts=4, **DOWN))
+    assert [each.state for each in results] == ["running", "running", "failed"]
 
 
-def test_compose_service_that_keeps_exiting_with_zero_gets_a_warning(capsys):
+def test_compose_service_that_keeps_exiting_with_zero_gets_a_warning():
     exiting = reported(0, **DOWN)
-    deploy(exiting, exiting, is_compose=True, is_new=True)
-    output = capsys.readouterr().err
-    assert "warning: web" in output
-    assert "0/1" in output
+    (progress,) = deploy(exiting, is_compose=True, is_new=True)
+    assert progress.state == "done"
+    assert "warning: web" in progress.notices[0]
+    assert "0/1" in progress.summary
     assert phases((0, exiting), is_new=True) == ["failed"]  # a manifest's service must not exit

@@ -1,23 +1,37 @@
 """Watching a rollout or deletion: exit codes, output and polling."""
 
-from functools import partial
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy import watch
 from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.output import live
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import PlainTextProgressView
+from edge.ctl.rollout import outcome
+from edge.ctl.waiting import deploy, loop, watch
+from edge.ctl.waiting.deploy import DeploymentRows, ScaleDown, Update, deploy_steps
+from edge.ctl.waiting.operation import BestEffort
+from edge.ctl.waiting.reboot import Reboot
 from edge.errors import RequestError, Unreachable
+from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress
+from tests.edge.ctl.rollout import test_all_at_once as samples
 from tests.support import builders as a
 from tests.support.deploy_plans import next_version, version
 from tests.support.rollout_samples import bad, proved, rollout_view, unit
 
 ROLLING = rollout_view()
 DONE = rollout_view(proved(1), proved(2), unit(3, online=False, wanted=2), phase="done")
+
+
+@pytest.fixture(autouse=True)
+def virtual_time(monkeypatch):
+    slept = []
+    clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
+    monkeypatch.setattr(loop, "time", clock)
 
 
 class FakeHub:
@@ -34,7 +48,8 @@ class FakeHub:
             raise result
         return result, f"tag-{len(self.asked)}"
 
-    status = get_rollout_status
+    def status(self, name, *poll):
+        return self.get_rollout_status(name, *poll) if poll else (Status(name=name, version=2), "")
 
     def nodes(self):
         return ()
@@ -56,12 +71,14 @@ class RecordingView(PlainTextProgressView):
         super().show(picture, news)
 
 
-def watched(*answers, shown=None, version=2, **options):
+def watched(*answers, hub=None, shown=None, timeout=None, fallback=1, **options):
     """Watch a hub that gives these answers; return the last state."""
-    hub = FakeHub(*answers)
-    return watch.watch_rollout(
-        partial(hub.get_rollout_status, "web"), "web", version, shown or RecordingView(), **options
-    )
+    fleet = SimpleNamespace(hub=hub or FakeHub(*answers))
+    update = Update(deployment=a.deployment("web", 2, rollout=a.rollout(), fallback=fallback))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(live, "create_progress_view", lambda: shown or RecordingView())
+        watch.wait_for_revision(fleet, [update], timeout, **options)
+    return update.view
 
 
 def watch_error(*answers, **options):
@@ -114,20 +131,17 @@ def test_does_not_show_the_previous_revision():
     assert len(shown.pictures) == 1
 
 
-def test_interrupt_explains_how_to_resume():
-    code, problem = watch_error(ROLLING, KeyboardInterrupt())
-    assert code == ExitCode.INTERRUPTED
-    assert "revision 2 of web continues" in problem
-    assert "`edgectl rollout watch web`" in problem
+def test_interrupt_explains_how_to_resume(capsys):
+    with pytest.raises(KeyboardInterrupt):
+        watched(ROLLING, KeyboardInterrupt())
+    assert "`edgectl rollout watch web`" in capsys.readouterr().err
 
 
-def test_interrupt_without_waves_points_to_ps():
-    """`rollout watch` and `rollout pause` would be rejected."""
-    hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
-    ask = watch.all_at_once_rollout_poller(hub, "web", (a.workload("web"),))
-    with pytest.raises(CommandExit, match="web continues: `edgectl ps web` shows") as caught:
-        watch.watch_rollout(ask, "web", 2, RecordingView())
-    assert caught.value.code == ExitCode.INTERRUPTED
+def test_interrupt_without_waves_points_to_ps(capsys):
+    """`rollout pause` would be rejected."""
+    with pytest.raises(KeyboardInterrupt):
+        watched(Status(name="web", version=2), None, KeyboardInterrupt(), fallback=0)
+    assert "`edgectl ps web`" in capsys.readouterr().err
 
 
 def test_deletion_ends_when_no_replica_or_deployment_remains(capsys):
@@ -143,33 +157,34 @@ def test_deletion_ends_when_no_replica_or_deployment_remains(capsys):
     )
     left = Status(name="web", version=2, deleted=True, replicas=(row,))
     empty = msgspec.structs.replace(left, replicas=())
-    watch.wait_until_deleted(FakeHub(left, None, empty), "web", 2, 9.0)
+    watch.wait_for_deletion(FakeHub(left, None, empty), "web", 2, 9.0)
     assert capsys.readouterr().err == "  web.1 on n1: stopping\n"
     forgotten = RequestError(404, "not-found", "there is no deployment 'web'")
-    watch.wait_until_deleted(FakeHub(left, forgotten), "web", 2, 9.0)
+    watch.wait_for_deletion(FakeHub(left, forgotten), "web", 2, 9.0)
 
 
 def test_deletion_can_be_overtaken_by_a_deploy():
     with pytest.raises(CommandExit, match="deployed it again") as caught:
-        watch.wait_until_deleted(FakeHub(Status(name="web", version=3)), "web", 2, 9.0)
+        watch.wait_for_deletion(FakeHub(Status(name="web", version=3)), "web", 2, 9.0)
     assert caught.value.code == ExitCode.OVERTAKEN
 
 
 def test_timeout_exits_as_timed_out():
-    code, problem = watch_error(timeout=0.0)
+    code, problem = watch_error(ROLLING, timeout=0.0)
     assert code == ExitCode.TIMED_OUT
     assert "revision 2 of web" in problem
 
 
 def test_timeout_error_stays_short_in_a_large_fleet():
-    problem = str(watch.timed_out("web", 1.0, tuple(f"n{n}: waiting" for n in range(10_000))))
-    assert "n0: waiting" in problem
-    assert len(problem) < 500
+    fleet = rollout_view(*(unit(n, wanted=2) for n in range(1, 1000)))
+    _, problem = watch_error(fleet, timeout=0.0)
+    assert "web.1 on n1" in problem
+    assert len(problem) < 800
 
 
 def test_terminal_is_redrawn_every_second():
     shown, hub = RecordingView(is_live=True), FakeHub(ROLLING, None, None, DONE)
-    watch.watch_rollout(partial(hub.get_rollout_status, "web"), "web", 2, shown)
+    watched(hub=hub, shown=shown)
     assert len(shown.pictures) == 4
     assert [wait for _, _, wait in hub.asked] == [0.0, 1.0, 1.0, 1.0]
     assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-2", "tag-3"]
@@ -177,7 +192,7 @@ def test_terminal_is_redrawn_every_second():
 
 def test_log_output_uses_long_polling():
     hub = FakeHub(ROLLING, DONE)
-    watch.watch_rollout(partial(hub.get_rollout_status, "web"), "web", 2, RecordingView())
+    watched(hub=hub)
     assert [wait for _, _, wait in hub.asked] == [0.0, 20.0]
 
 
@@ -208,9 +223,9 @@ def test_returns_when_blue_green_is_ready_to_promote(capsys):
 
 
 def test_staged_rollout_needs_a_rollback_target():
-    assert watch.has_staged_rollout(next_version())
-    assert not watch.has_staged_rollout(version(1, rollout=a.rollout()))
-    assert not watch.has_staged_rollout(version(1))
+    assert outcome.has_staged_rollout(next_version())
+    assert not outcome.has_staged_rollout(version(1, rollout=a.rollout()))
+    assert not outcome.has_staged_rollout(version(1))
 
 
 def test_stopping_fails_at_once_if_an_offline_device_may_run_the_replica():
@@ -218,10 +233,10 @@ def test_stopping_fails_at_once_if_an_offline_device_may_run_the_replica():
     fields = {"deployment": "web", "workload": "w", "replica": "w.1", "slot": "web/w.1"}
     row = ReplicaRow(**fields, node="n1", site="home", state="unknown", revision=1, healthy=False)
     status = Status(name="web", version=2, replicas=(row,))
-    with pytest.raises(CommandExit) as caught:
-        watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"w"})
-    assert caught.value.code == ExitCode.TIMED_OUT
-    assert watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"other"}) == status
+    rows = DeploymentRows(status)
+    progress = ScaleDown(deployment=stopped, reduced={"w"}).progress(rows, 0)
+    assert (progress.state, progress.exit_code) == ("failed", ExitCode.TIMED_OUT)
+    assert ScaleDown(deployment=stopped, reduced={"other"}).progress(rows, 0).state == "done"
 
 
 @pytest.mark.parametrize("phase", ["done", "paused"])
@@ -237,5 +252,41 @@ def test_finished_rollout_needs_a_healthy_replica_within_the_default_timeout(mon
     starting = rollout_view(unit(2, wanted=2), phase="done")
     healthy = rollout_view(proved(2, proved=False), phase="done")
     assert watched(starting, healthy) == healthy
-    monkeypatch.setattr(watch, "DEFAULT_WATCH_TIMEOUT", 0.0)
+    monkeypatch.setattr(deploy, "DEFAULT_TIMEOUT", 0.0)
     assert watch_error(starting)[0] == ExitCode.TIMED_OUT
+
+
+def test_a_replica_does_not_settle_while_the_hub_is_unreachable():
+    hub = FakeHub(samples.status(samples.row()), *[Unreachable("down")] * 10)
+    steps = deploy_steps(a.deployment("web", 2), is_compose=True, is_new=True)
+    with pytest.raises(CommandExit) as caught:
+        watch.wait_for_revision(SimpleNamespace(hub=hub), steps, 10)
+    assert caught.value.code == ExitCode.TIMED_OUT
+
+
+SILENCE = [None] * int(REBOOT_DEADLINE - 1)
+
+
+def reboot(*reports):
+    poller = loop.periodic(iter([RebootProgress(state="rebooting"), *reports]).__next__)
+    try:
+        loop.wait(Reboot(node="n1", unhealthy_before={"old"}), poller)
+    except CommandExit as error:
+        return error.code
+    return ExitCode.OK
+
+
+def test_a_reboot_fails_only_for_replicas_that_were_healthy():
+    assert reboot(RebootProgress(state="back", replicas=("old",))) == ExitCode.OK
+    assert reboot(RebootProgress(state="back", replicas=("new",))) == ExitCode.ROLLOUT_FAILED
+
+
+def test_a_reboot_times_out_only_after_a_long_silence():
+    back = RebootProgress(state="back")
+    assert reboot(*SILENCE, RebootProgress(state="recovering"), *SILENCE, back) == ExitCode.OK
+    assert reboot(*SILENCE, *SILENCE, back) == ExitCode.TIMED_OUT
+
+
+def test_a_best_effort_returns_the_last_rows_at_its_limit():
+    never = BestEffort(name="nothing", is_reached=lambda _: False, limit=3)
+    assert loop.wait(never, loop.periodic(iter(range(9)).__next__)) == 3

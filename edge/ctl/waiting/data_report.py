@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -9,16 +10,19 @@ from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import fanout, volumes
 from edge.ctl.rollout import current_revision, old_revisions
-from edge.ctl.rollout.stability import SETTLE_AFTER_RESTART_SECONDS
 from edge.ctl.volumes import failed_update
 from edge.ctl.volumes.failed_update import UpdatePoints
 from edge.ctl.volumes.rows import FleetVolumes
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.operation import BestEffort
+from edge.ctl.waiting.stability import SETTLE_AFTER_RESTART_SECONDS
 from edge.documents import Deployment
 from edge.errors import EdgeError, RequestError, TrustError
 from edge.model.replication import VERSIONS_FEATURE
 from edge.text_utils import join_truncated
 
-POINT_TIMEOUT, POLL_INTERVAL = 20.0, 2.0
+POLL_INTERVAL = 2.0
+POINT_TIMEOUT = 20.0
 """Seconds to wait for a restore point, which a standby takes at the first sync after an update."""
 MANUAL_ADVICE = (
     "an operator can list restore points with `edgectl volumes`, and go back to one with"
@@ -105,16 +109,19 @@ def _find_points(
     if not names:
         return FleetVolumes(volumes=(), unheard=skipped), []
     expected = sum(any(copy.node in names for copy in data.copies) for _, data in marked)
-    deadline = time.monotonic() + timeout
-    while True:
-        listing = volumes.list_volumes(fleet, names[: fanout.DEVICES_MAX], has_sizes=False)
-        units = failed_update.find_update_points(
-            listing, deployment, {e.name: e.site for e in nodes}
-        )
-        taken = sum(each.last.revision >= deployment.version for each in units)
-        if taken >= expected or time.monotonic() >= deadline:
-            return replace(listing, unheard={**listing.unheard, **skipped}), units
-        time.sleep(POLL_INTERVAL)
+    site_by_node = {each.name: each.site for each in nodes}
+
+    def has_all_points(listing: FleetVolumes) -> bool:
+        units = failed_update.find_update_points(listing, deployment, site_by_node)
+        return sum(each.last.revision >= deployment.version for each in units) >= expected
+
+    fetch = partial(volumes.list_volumes, fleet, names[: fanout.DEVICES_MAX], has_sizes=False)
+    points = BestEffort(
+        name="a restore point", is_reached=has_all_points, limit=timeout, min_interval=POLL_INTERVAL
+    )
+    listing = loop.wait(points, loop.periodic(fetch, can_retry=False))
+    units = failed_update.find_update_points(listing, deployment, site_by_node)
+    return replace(listing, unheard={**listing.unheard, **skipped}), units
 
 
 def _undo_command(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:

@@ -7,10 +7,12 @@ from msgspec.structs import replace
 
 from edge.api.nodes import DataStatusRow, NodeRow
 from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
-from edge.ctl.deploy import watch
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.rollout.move_progress import REFUSAL_TIMEOUT, MoveTracker
+from edge.ctl.waiting import loop, watch
+from edge.ctl.waiting.drain import Drain
+from edge.ctl.waiting.moves import REFUSAL_TIMEOUT, Move, MoveTracker
 from tests.edge.ctl.rollout.test_drain_status import row
+from tests.support import builders as a
 
 DB, OTHER = "shop/db.1", "shop/cache.1"
 
@@ -21,6 +23,13 @@ def status(move, slot=DB, **changes):
 
 def node(name, *data, **changes):
     return NodeRow(name=name, id=name, site="home", labels={}, state="ready", data=data, **changes)
+
+
+def wait(hub, timeout, target="", **options):
+    operation = Drain(tracker=drain(), ledger=a.empty_ledger(), **options)
+    if target:
+        operation = Move(name="the move", tracker=drain(target=target))
+    watch.wait_for_move(hub, operation, timeout)
 
 
 def drain(**changes):
@@ -98,7 +107,7 @@ def test_only_an_explicit_timeout_ends_the_wait_for_an_active_move(
 ):
     slept = []
     monkeypatch.setattr(
-        watch, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
+        loop, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
     )
     hub = SimpleNamespace(
         replicas=lambda: [row(DB, "n1" if sum(slept) < 600 else "n2")],
@@ -106,10 +115,10 @@ def test_only_an_explicit_timeout_ends_the_wait_for_an_active_move(
     )
     if is_timed_out:
         with pytest.raises(CommandExit) as raised:
-            watch.wait_until_moved(hub, drain(), "the drain", timeout)
+            wait(hub, timeout)
         assert raised.value.code == ExitCode.TIMED_OUT
     else:
-        assert watch.wait_until_moved(hub, drain(), "the drain", timeout) == {}
+        wait(hub, timeout)
 
 
 LEAVES_DATA = {"scheduling": "drained", "labels": {DRAIN_LEAVE_DATA_LABEL: "true"}}
@@ -126,7 +135,7 @@ def hub_after_later_command(replica_node, changes):
 def test_a_drain_fails_if_a_later_command_cancels_it_or_leaves_its_data(replica_node, changes):
     hub = hub_after_later_command(replica_node, changes)
     with pytest.raises(CommandExit) as raised:
-        watch.wait_until_moved(hub, drain(), "the drain", 1.0)
+        wait(hub, 1.0)
     assert raised.value.code == ExitCode.ROLLOUT_FAILED
 
 
@@ -142,7 +151,7 @@ def test_a_drain_fails_if_a_later_command_cancels_it_or_leaves_its_data(replica_
 )
 def test_a_finished_move_ignores_harmless_changes_of_its_source(options, changes):
     hub = hub_after_later_command("n2", changes)
-    assert watch.wait_until_moved(hub, drain(**options), "the drain", 1.0) == {}
+    wait(hub, 1.0, **options)
 
 
 def test_a_drain_without_any_approved_target_does_not_wait_for_the_devices_retries():

@@ -1,0 +1,250 @@
+"""The rules for the success of the commands that change a deployment."""
+
+import math
+from collections.abc import Collection
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import secret_rotation
+from edge.api.deployments import Status
+from edge.ctl.fleet import device_rows
+from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.output.exits import ExitCode
+from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
+from edge.ctl.secrets import rotation
+from edge.ctl.waiting import stability
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
+from edge.ctl.waiting.stability import StabilityTracker
+from edge.documents import Deployment
+from edge.names import Slot
+from edge.placement import slot_kinds
+from edge.text_utils import join_truncated
+
+SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
+OFFLINE_HINT = (
+    "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
+)
+
+
+class DeploymentRows(Struct, frozen=True):
+    """The hub's view of one deployment."""
+
+    status: Status
+    rollout: RolloutView | None = None
+    """Needed only while a rollout in waves is awaited."""
+
+
+class RevisionStep(Operation[DeploymentRows], kw_only=True):
+    """One thing that must hold for a signed revision."""
+
+    deployment: Deployment
+
+    @property
+    def subject(self) -> str:
+        return f"revision {self.deployment.version} of {self.deployment.name}"
+
+    def _superseded_by(self, version: int) -> Progress:
+        cause = f"revision {version} was deployed meanwhile"
+        return Progress("superseded", f"cannot finish {self.subject}: {cause}")
+
+
+class Update(RevisionStep, kw_only=True):
+    """The revision is healthy on all online devices, or ready to promote."""
+
+    tracker: StabilityTracker | None = None
+    """None for `rollout watch`, which follows the rollout without further checks."""
+    view: RolloutView | None = None
+    """The rollout as last seen."""
+
+    def progress(self, rows: DeploymentRows, elapsed: float, /) -> Progress:
+        view = self._derive_view(rows, elapsed)
+        if view is None or view.version < self.deployment.version:
+            return Progress("running")
+        self.view = view
+        match outcome.classify_rollout(view, self.deployment.version):
+            case outcome.RolloutSuperseded():
+                return self._superseded_by(view.version)
+            case outcome.RolloutFailed(problem=problem) | outcome.RolloutStalled(problem=problem):
+                return Progress("failed", problem)
+            case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
+                notices = []
+                if names := join_truncated(result.waiting):
+                    notices.append(f"  offline devices will update on reconnecting: {names}")
+                if isinstance(result, outcome.RolloutDone) and result.remark:
+                    notices.append(f"  {result.remark}")
+                return replace(self._check_finished(view, rows.status, elapsed), notices=notices)
+        interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
+        return Progress("running", lines=rollout_text.progress_log_lines(view), recheck_in=interval)
+
+    def _derive_view(self, rows: DeploymentRows, elapsed: float) -> RolloutView | None:
+        if self.is_staged:
+            return rows.rollout
+        if self.tracker:
+            return self.tracker.review(rows.status, elapsed)
+        return all_at_once.rollout_from_status(rows.status, self.deployment.workloads)
+
+    def _check_finished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
+        if self.tracker is None:
+            return Progress("done", outcome.format_rollout_success(view))
+        problem = outcome.stuck_replicas_problem(view)
+        if self.tracker.is_compose and self.is_staged:
+            problem = problem or stability.failing_replicas_problem(status)
+        if problem:
+            return Progress("failed", problem)
+        return Progress("done", outcome.format_rollout_success(view, f"{elapsed:.1f} s"))
+
+    @property
+    def is_staged(self) -> bool:
+        return outcome.has_staged_rollout(self.deployment)
+
+    @property
+    def advice(self) -> str:
+        name = self.deployment.name
+        commands = f"`edgectl ps {name}` shows its replicas"
+        if self.is_staged:
+            pause = f"`edgectl rollout pause {name}` pauses the rollout"
+            commands = f"`edgectl rollout watch {name}` resumes watching, {pause}"
+        has_offline = self.view and any(e.node and not e.online for e in self.view.units)
+        return f"it continues: {commands}" + (f"; {OFFLINE_HINT}" if has_offline else "")
+
+    @property
+    def default_timeout(self) -> float:
+        """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
+        is_done = self.view and self.view.phase == "done"
+        return math.inf if self.is_staged and not is_done else DEFAULT_TIMEOUT
+
+
+class Scheduling(RevisionStep, kw_only=True):
+    """Every replica has a device."""
+
+    allow_unplaced: bool
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        status = rows.status
+        if status.unplaced and not self.allow_unplaced:
+            why = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
+            return Progress("failed", f"cannot schedule all of {status.name}: {why}")
+        runs_nowhere = status.unplaced and not any(e.node and e.wanted for e in status.replicas)
+        return Progress("done", notices=[OFFLINE_HINT] if runs_nowhere else [])
+
+
+class Reassignment(RevisionStep, kw_only=True):
+    """The hub has assigned a replica to the device that the revision asks for."""
+
+    slot: Slot
+    target: str
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        devices = device_rows.devices_by_replica(rows.status.replicas, rows.status.name)
+        if devices.get(self.slot) == self.target:
+            return Progress("done")
+        problem = f"cannot move {self.slot} to {self.target}: it stayed on its device"
+        return Progress("failed", f"{problem}; try again, or see `edgectl why {self.slot}`")
+
+
+class ScaleDown(RevisionStep, kw_only=True):
+    """No online device runs a replica that the revision no longer has."""
+
+    reduced: Collection[str]
+    """The workloads whose surplus replicas must not remain on an offline device either."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        status = rows.status
+        if status.version < self.deployment.version:
+            return Progress("running")
+        if status.version > self.deployment.version:
+            return self._superseded_by(status.version)
+        workloads = self.deployment.workloads
+        surplus = [
+            row
+            for row in status.replicas
+            if not any(slot_kinds.workload_has_replica(each, row.slot) for each in workloads)
+        ]
+        if not drain_status.is_fully_deleted(surplus):
+            return Progress("running", lines=drain_status.format_replicas(surplus))
+        if left := [f"{e.replica} on {e.node}" for e in surplus if e.workload in self.reduced]:
+            problem = f"cannot confirm that {join_truncated(left)} stopped: the device is offline"
+            effect = f"{self.subject} is accepted, and applies when it reconnects"
+            return Progress("failed", f"{problem}; {effect}", exit_code=ExitCode.TIMED_OUT)
+        warnings = [
+            f"warning: {row.node} is offline and may run {row.replica} until it reconnects"
+            for row in surplus
+        ]
+        return Progress("done", notices=warnings)
+
+
+class Rotation(RevisionStep, kw_only=True):
+    """No online replica is rotating its secrets, and no new value has broken one."""
+
+    workloads: Collection[str] = ()
+    """The workloads whose online replicas must also be healthy."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        name = self.deployment.name
+        users = [e for e in rows.status.replicas if e.workload in self.workloads and e.node]
+        if users and not any(each.rotation for each in users):
+            problem = "cannot wait: the secret is set, but this hub is too old to report a rotation"
+            return Progress("failed", f"{problem}; upgrade edge-hub", exit_code=ExitCode.FAILURE)
+        replicas = rotation.rotation_progress(name, rows.status.replicas)
+        confirmed = [each for each in replicas.current if each.state != "unknown"]
+        down = [each for each in confirmed if each in users and not each.healthy]
+        lines = (*replicas.details, *(f"{rotation.label(e)}: {e.state}" for e in down))
+        if replicas.failed:
+            return Progress("failed", f"{name}: {replicas.summary}; run {replicas.advice}", lines)
+        if replicas.pending or down:
+            return Progress("running", lines=lines)
+        offline = join_truncated(map(rotation.label, replicas.offline))
+        if offline and not confirmed:
+            problem = f"cannot confirm the new value: {offline} will get it on reconnecting"
+            return Progress("failed", problem, lines, exit_code=ExitCode.TIMED_OUT)
+        warning = f"warning: offline replicas rotate on reconnecting: {offline}"
+        return Progress("done", notices=[warning] if offline else [])
+
+    @property
+    def subject(self) -> str:
+        return f"the secret rotation of {self.deployment.name}"
+
+    @property
+    def default_timeout(self) -> float:
+        return DEFAULT_TIMEOUT if self.deployment.rollout is None else math.inf
+
+
+class Deletion(Operation[Status], kw_only=True):
+    """No online device runs any replica of a deleted deployment."""
+
+    name: str
+    version: int
+
+    def progress(self, status: Status, _elapsed: float, /) -> Progress:
+        if status.version > self.version:
+            problem = f"cannot finish deleting {self.name}: someone deployed it again"
+            return Progress("superseded", problem)
+        if status.version == self.version and drain_status.is_fully_deleted(status.replicas):
+            return Progress("done")
+        return Progress("running", lines=drain_status.format_replicas(status.replicas))
+
+    @property
+    def subject(self) -> str:
+        return f"the deletion of {self.name}"
+
+
+def deploy_steps(
+    deployment: Deployment,
+    *,
+    allow_unplaced: bool = False,
+    is_compose: bool = False,
+    is_new: bool = False,
+    before: Deployment | None = None,
+) -> list[RevisionStep]:
+    """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
+    tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
+    steps = [
+        Update(deployment=deployment, tracker=tracker),
+        Scheduling(deployment=deployment, allow_unplaced=allow_unplaced),
+    ]
+    is_handover = before is not None and before.scope != deployment.scope
+    if (is_compose or is_handover) and secret_rotation.services_with_secrets(deployment):
+        # The replicas of an unchanged revision may fail until they have a corrected value.
+        steps.insert(len(steps) if is_new else 0, Rotation(deployment=deployment))
+    return steps

@@ -1,0 +1,104 @@
+"""The rules for the success of a drain: its replicas have left, and their data is with them."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from edge import control_labels
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.fleet import device_rows
+from edge.ctl.output.exits import ExitCode
+from edge.ctl.rollout import drain_status
+from edge.ctl.waiting.moves import FleetRows, MoveTracker, format_problems
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
+from edge.placement.left_behind import LeftBehindVolume
+from edge.text_utils import join_truncated
+from edge.trust import Ledger
+
+LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
+KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
+VOLUME_REPORT_TIMEOUT = 10.0
+"""Seconds for a device to report that it no longer has the volumes that it moved."""
+
+
+class Drain(Operation[FleetRows], kw_only=True):
+    """A drain of the devices in ``tracker.requests``."""
+
+    tracker: MoveTracker
+    ledger: Ledger
+    before: Sequence[ReplicaRow] = ()
+    """The replicas before the drain."""
+    retried: Collection[str] = ()
+    """The devices that were drained already."""
+    leaves_data: bool = False
+    _moved_at: float | None = None
+    _staying: Mapping[str, str] = {}
+    _unmoved: Sequence[LeftBehindVolume] = ()
+
+    def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
+        if self._moved_at is None:
+            moves = self.tracker.follow(rows, elapsed)
+            if why := self._superseded_reason(rows.nodes, is_finished=moves.is_finished):
+                problem = f"cannot finish {self.subject}: {why}"
+                return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
+            if not moves.is_finished:
+                return Progress("running", lines=moves.lines, is_active=moves.is_active)
+            self._moved_at = elapsed
+            self._staying = moves.problems
+        left = [] if self.leaves_data else self._review_volumes(rows)
+        if self._unmoved and elapsed < self._moved_at + VOLUME_REPORT_TIMEOUT:
+            return Progress("running", overtime=DEFAULT_TIMEOUT)
+        names = self.tracker.requests
+        unscheduled = drain_status.unscheduled_after_drain(self.before, rows.replicas, names)
+        warnings = [f"warning: {e.slot} is not running anywhere: {e.reason}" for e in unscheduled]
+        warnings += [f"warning: {volume.summary}" for volume in left]
+        if problem := self._problem():
+            return Progress("failed", f"cannot finish draining: {problem}", notices=warnings)
+        return Progress("done", f"{self._devices}: drained", notices=warnings)
+
+    @property
+    def subject(self) -> str:
+        return f"the drain of {self._devices}"
+
+    @property
+    def _devices(self) -> str:
+        return ", ".join(self.tracker.requests)
+
+    def _superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
+        """Return how a later command has cancelled or changed the drain, or ""."""
+        requests = self.tracker.requests
+        has_data = self.tracker.moving or self.tracker.staying
+        for row in nodes:
+            if row.name not in requests or row.node_version <= requests[row.name]:
+                continue
+            if row.scheduling != "drained" and not is_finished:
+                return f"another command has cancelled it, and {row.name} is {row.scheduling} now"
+            if has_data and control_labels.drain_leaves_data(row.labels) and not self.leaves_data:
+                change = f"another command has drained {row.name} with --leave-data"
+                return f"{change}, so data may stay there; see `edgectl volumes`"
+        return ""
+
+    def _review_volumes(self, rows: FleetRows) -> list[LeftBehindVolume]:
+        """Return the volumes left on the devices, and record those that should have moved.
+
+        That happens if a replica fails over during its move. Any data left on a retried device
+        counts too, so that repeating a failed drain does not turn it into a success.
+        """
+        slots = {*self.tracker.moving, *self.tracker.staying} - self._staying.keys()
+        retried = () if self._staying else self.retried
+        volumes = device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, self.ledger)
+        left = [each for each in volumes if each.node in self.tracker.requests]
+        assigned = {(row.slot, row.node) for row in rows.replicas if row.wanted}
+        # A replica that is back on the drained device leaves no volume behind, but has not moved.
+        returned = [e for e in self._unmoved if (e.slot, e.node) in assigned and e not in left]
+        self._unmoved = returned + [e for e in left if e.slot in slots or e.node in retried]
+        return left
+
+    def _problem(self) -> str:
+        if self._unmoved:
+            problem = f"{join_truncated([each.name for each in self._unmoved])} did not move"
+            return f"{problem}; keep the device, and run `edgectl doctor` for the remedies"
+        if not self._staying:
+            return ""
+        advice = KEEPS_DATA_HINT if self.leaves_data else LEAVE_DATA_HINT
+        if self._staying.keys() - self.tracker.staying.keys():
+            advice = "drain again to retry the move"
+        return f"still running on {self._devices}: {format_problems(self._staying)}; {advice}"

@@ -1,0 +1,115 @@
+"""Supplies the operations on deployments and replicas with the hub's rows, and draws rollouts."""
+
+import time
+from collections.abc import Callable, Sequence
+
+from edge.api.deployments import Status
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.hub.api import HubClient
+from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.output import live, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.ctl.rollout import rollout_text
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.deploy import Deletion, DeploymentRows, RevisionStep, Update
+from edge.ctl.waiting.loop import Poller
+from edge.ctl.waiting.moves import FleetRows
+from edge.ctl.waiting.operation import Operation, Progress, Steps
+from edge.errors import RequestError
+
+
+def wait_for_revision(
+    fleet: Fleet,
+    steps: Sequence[RevisionStep],
+    timeout: float | None,
+    on_change: Callable[[RolloutView], None] = lambda _: None,
+) -> Status:
+    """Wait for each step, and print what an update's outcome means for the volumes."""
+    watch = _RevisionWatch(fleet.hub, steps, on_change)
+    poller = Poller(watch.fetch, is_redrawn=watch.screen.redraws_in_place)
+    try:
+        return loop.wait(watch.steps, poller, timeout, watch.show).status
+    except CommandExit as error:
+        has_failed = error.code in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT}
+        if has_failed and watch.is_updating and watch.deployment.version > 1:
+            from edge.ctl.waiting import data_report
+
+            for line in data_report.describe_failure(fleet, watch.deployment, may_wait=True):
+                terminal.print_message(line)
+        raise
+
+
+class _RevisionWatch:
+    """The input and output of one wait for a revision."""
+
+    def __init__(
+        self,
+        hub: HubClient,
+        steps: Sequence[RevisionStep],
+        on_change: Callable[[RolloutView], None],
+    ) -> None:
+        self.steps: Steps[DeploymentRows] = Steps(remaining=[*steps])
+        self.deployment = steps[0].deployment
+        self.screen = live.create_progress_view()
+        self._hub = hub
+        self._on_change = on_change
+        self._log = live.PlainTextProgressView()
+        self._update = next((each for each in steps if isinstance(each, Update)), None)
+        self._shown: RolloutView | None = None
+
+    @property
+    def is_updating(self) -> bool:
+        return bool(self.steps.remaining) and self.steps.remaining[0] is self._update
+
+    def fetch(self, etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
+        name = self.deployment.name
+        if not (self._update and self._update.is_staged and self.is_updating):
+            status, etag = self._hub.status(name, etag, wait)
+            return (DeploymentRows(status) if status else None), etag
+        rollout, etag = self._hub.get_rollout_status(name, etag, wait)
+        if rollout is None:
+            return None, etag
+        # The status is large, and matters only once the rollout has finished.
+        status = self._hub.status(name)[0] if rollout.phase in {"done", "promotable"} else None
+        return DeploymentRows(status or Status(name=name, version=0), rollout), etag
+
+    def show(self, _rows: DeploymentRows, progress: Progress) -> None:
+        if self._update and (view := self._update.view):
+            frame = rollout_text.live_view_lines(view, time.time())
+            self.screen.show(frame, rollout_text.progress_log_lines(view))
+            if view != self._shown:
+                self._on_change(self._hub.decrypt_rollout_logs(view))
+                self._shown = view
+            if not self.is_updating:
+                self._update = None
+                self._warn_of_lagging_copies()
+            elif progress.state == "failed":
+                for line in rollout_text.format_failures(self._hub.decrypt_rollout_logs(view)):
+                    terminal.print_message(f"  {line}")
+        if not self.is_updating:
+            self._log.show((), progress.lines)
+
+    def _warn_of_lagging_copies(self) -> None:
+        if self.deployment.version > 1 and any(e.replicate for e in self.deployment.workloads):
+            from edge.ctl.volumes import failed_update
+
+            for line in failed_update.lag_warnings(self.deployment, self._hub.nodes()):
+                terminal.print_message(line)
+
+
+def wait_for_deletion(hub: HubClient, name: str, version: int, timeout: float) -> None:
+    def fetch(etag: str, wait: float) -> tuple[Status | None, str]:
+        try:
+            return hub.status(name, etag, wait)
+        except RequestError as error:
+            if exit_code_for(error) != ExitCode.NOT_FOUND:
+                raise
+            return Status(name=name, version=version, deleted=True), ""
+
+    loop.wait(Deletion(name=name, version=version), Poller(fetch), timeout)
+
+
+def wait_for_move(hub: HubClient, move: Operation[FleetRows], timeout: float | None) -> None:
+    # In this order, a replica is never seen on its target before its move is seen.
+    poller = loop.periodic(lambda: FleetRows(replicas=hub.replicas(), nodes=hub.nodes()))
+    loop.wait(move, poller, timeout)
