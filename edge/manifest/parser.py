@@ -33,6 +33,7 @@ TOP_LEVEL_KEYS = {
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
 }
 
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _DUPLICATE = re.compile(r"twice|overwrite|Duplicate")
 
 
@@ -41,7 +42,32 @@ def parse(text: str, *, file: str = "") -> Manifest:
 
     Raises `ManifestError`, with path and line, for the first problem.
     """
-    root = load_toml_table(text, file, TOP_LEVEL_KEYS)
+    return _read_manifest(load_toml_table(text, file, TOP_LEVEL_KEYS))
+
+
+def parse_table(content: Mapping[str, object], *, file: str = "") -> Manifest:
+    """Parse a manifest that was converted from another format.
+
+    The caller limits its size, and finds the line of an error from the error's path.
+    """
+    place = Place(source=Source(text="", file=file))
+    root = TomlTable(content=fields.expect_table(_as_toml(content, place), place), place=place)
+    root.check_keys(TOP_LEVEL_KEYS)
+    return _read_manifest(root)
+
+
+def _as_toml(value: object, place: Place) -> object:
+    """Return a value with the types that the TOML parser yields; raise for invalid text."""
+    if isinstance(value, Mapping):
+        return {_as_toml(key, place): _as_toml(each, place.at(key)) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_as_toml(each, place.at(index)) for index, each in enumerate(value)]
+    if isinstance(value, str) and _SURROGATE.search(value):
+        raise place.error("cannot use text that is not valid Unicode: write it in UTF-8")
+    return value
+
+
+def _read_manifest(root: TomlTable) -> Manifest:
     place = root.place
     if "name" not in root:
         raise place.error('cannot deploy without a name: write name = "…" at the top')
@@ -76,7 +102,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
         workloads=tuple(drafts),
         rollout=rollout.read_rollout(root, templates),
         together=is_together,
-        file=file,
+        file=place.source.file,
     )
 
 

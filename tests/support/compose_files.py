@@ -8,6 +8,7 @@ from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import toml
 from edge.errors import ManifestError
+from edge.manifest import parser
 from edge.model.folders import Folder as SignedFolder
 
 
@@ -62,11 +63,14 @@ def service(lines, files=(), **asked):
 
 
 def parse(found):
-    """Parse the converted manifest with the ordinary parser."""
+    """Parse the converted manifest, which `edgectl convert` must print without changing it."""
     try:
-        return manifest.parse(toml.format_manifest(found.content), file="compose.yaml")
+        parsed = parser.parse_table(found.content, file="compose.yaml")
     except ManifestError as error:
         raise found.map_error_to_compose_line(error) from error
+    printed = manifest.parse(toml.format_manifest(found.content))
+    assert [e.template for e in printed.workloads] == [e.template for e in parsed.workloads]
+    return parsed
 
 
 def conversion_notices(lines, files=(), **asked):

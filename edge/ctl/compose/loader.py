@@ -19,7 +19,7 @@ from edge.ctl.output import terminal, toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
-from edge.manifest import Draft, Manifest, builds, folder_archives
+from edge.manifest import Draft, Manifest, builds, folder_archives, parser
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
@@ -85,6 +85,7 @@ def _convert(
         file=file, name=name, link_name=link_name, environment=dict(os.environ), options=options
     )
     result = project.convert_project(text, request, files)
+    # The limit is that of a manifest file, so that the output of `edgectl convert` is valid.
     manifest_text = toml.format_manifest(seeding.without_seeds(result).content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
@@ -144,7 +145,7 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         return contents if isinstance(contents, FolderEntry) else FolderContents(contents.folder)
 
     with _compose_errors(result):
-        parsed = manifest.parse(toml.format_manifest(result.content), file=file)
+        parsed = parser.parse_table(result.content, file=file)
         parsed = manifest.with_mounts(manifest.with_files(parsed, read_file), read_mount)
     room = PAYLOAD_MAX - mounted_files.RESERVED_BYTES_PER_WORKLOAD * len(parsed.workloads)
     parsed = folder_archives.archive_large_folders(parsed, "mounts", room)
@@ -167,7 +168,9 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
 def _override_notices(file: str, options: ComposeOptions) -> Iterator[str]:
     """Yield a notice for an override file, which Compose would merge automatically."""
     path = Path(file)
-    for suffix in (".yaml", ".yml") if path.suffix else ():
+    if not path.suffix:
+        return
+    for suffix in (".yaml", ".yml"):
         other = path.with_name(f"{path.stem}.override{suffix}")
         if os.path.lexists(other) and other not in map(Path, options.more_files):
             advice = f"merge its content into {path.name}"

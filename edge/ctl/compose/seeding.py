@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import folders, manifest
+from edge import folders
 from edge.ctl.compose import credentials
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ProjectFiles, SecretSource
@@ -27,6 +27,7 @@ from edge.ctl.compose.service import syntax
 from edge.ctl.output import toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
+from edge.manifest import parser
 from edge.manifest.drafts import LocalFolder, Manifest
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
@@ -241,7 +242,7 @@ def _obstacle(content: dict[str, object], room: int) -> str:
     if room < 0 or len(toml.format_manifest(content).encode()) > MAX_MANIFEST_BYTES:
         return f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all)"
     try:
-        manifest.parse(toml.format_manifest(content))
+        parser.parse_table(content)
     except ManifestError as error:  # such as a secret for devices that are chosen by a fact
         return error.problem
     return ""

@@ -129,3 +129,12 @@ def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section, size):
     (folder / "compose.yaml").write_text(text)
     with pytest.raises(ManifestError, match=r"compose\.yaml:1: .*bytes"):
         manifests.load_manifest(folder / "compose.yaml")
+
+
+def test_a_variable_that_is_not_utf_8_is_reported_at_its_line(folder, monkeypatch):
+    monkeypatch.setenv("CITY", "K\udcf6ln")
+    path = folder / "compose.yaml"
+    path.write_text("services:\n  w:\n    image: a.b/c\n    environment: [CITY]\n")
+    with pytest.raises(ManifestError) as caught:
+        manifests.load_manifest(path)
+    assert f"{path}:4" in str(caught.value)
