@@ -64,7 +64,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
 
 def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest version of a signed document, unverified and possibly stale."""
-    for data in fleet.hub.list_signed_documents(stream, warn=False):
+    for data in fleet.hub.list_signed_documents(stream):
         sealed = envelope.decode(data)
         document = documents.parse(sealed.payload_type, sealed.body)
         if document.stream == stream:

@@ -144,7 +144,7 @@ class Snapshot:
         """
         self.trusted_keys()
         loaded = self._problems_by_prefix
-        problems = []
+        problems: list[str] = []
         for prefix in prefixes:
             if not prefix.startswith(tuple(loaded)):
                 loaded[prefix] = self.fetch(prefix)
