@@ -189,7 +189,8 @@ PARTS = {
         15,
         "damaged devices, outages, and the lab itself",
         integration(
-            "outages device_faults crash_repair unattended lab_faults lab_machines lab_guests"
+            "outages device_faults crash_repair unattended lab_faults lab_machines lab_guests "
+            "lab_changes"
         ),
     ),
     "hub": Part(

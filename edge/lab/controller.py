@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.errors import LabError
-from edge.lab import podman, power, processes, programs, sockets, state
+from edge.lab import layout, podman, power, processes, programs, sockets, state
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import filters, hosts, switch
 from edge.lab.registry import sample_images, server
@@ -83,6 +83,25 @@ class LabController:
             self._boot(machine)
             sockets.ensure_podman_sockets(self.lab)
         return machine
+
+    def add(self, site: str | None, *, is_client: bool) -> str:
+        """Add a node or a client, still powered off, and return its name."""
+        with self._locked():
+            current = state.load_lab(self.lab.name, self.lab.home) or self.lab
+            self.lab, name = layout.add_machine(current, site, is_client=is_client)
+            state.save_lab(self.lab)
+        return name
+
+    def wipe(self, name: str) -> None:
+        """Cut a machine's power and erase its disk."""
+        machine = self.lab.machine(name)
+        with self._locked():
+            power.power_off(self.lab, machine)
+            try:
+                with suppress(FileNotFoundError):
+                    shutil.rmtree(machine.folder)
+            except OSError as error:
+                raise LabError(f"cannot erase {machine.folder}: {error.strerror}") from error
 
     def kill(self, name: str) -> None:
         """Simulate a power loss: disconnect a machine's network, then kill its processes."""

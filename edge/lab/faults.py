@@ -35,7 +35,10 @@ class FaultInjector:
 
     def __init__(self, controller: LabController) -> None:
         self._controller = controller
-        self._lab: LabLayout = controller.lab
+
+    @property
+    def _lab(self) -> LabLayout:
+        return self._controller.lab
 
     def block_one_direction(self, name: str, direction: TrafficDirection) -> None:
         """Drop all frames that a machine sends (``out``) or receives (``in``)."""

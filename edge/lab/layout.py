@@ -7,8 +7,8 @@ whose record is damaged can still be found and removed by name.
   no hyphen, so the namespaces of two labs cannot be confused.
 * ``.1`` is the host and the registry, ``.2`` the hub and ``.3`` the broker. Further
   servers start at ``.5``, nodes at ``.11`` and guests (`edge.lab.network.guests`) at
-  ``.231``. A MAC address is the IP address with a locally administered prefix, so it is
-  the same after every boot.
+  ``.231``. Clients count down from ``.230``. A MAC address is the IP address with a locally
+  administered prefix, so it is the same after every boot.
 * A machine's disk is ``folder``, which survives a power loss. Its memory is ``run``, a
   tmpfs, which does not. Sockets are in ``run``, because their paths must be short.
 
@@ -17,7 +17,7 @@ This module does no I/O; the environment is passed in.
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
@@ -61,11 +61,12 @@ NETWORK_DELAY_PATTERN = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})m
 MAX_NETWORK_DELAY = 60.0  # seconds
 MS_PER_SECOND = 1000
 NODE_NAME_PATTERN = re.compile(r"n[1-9][0-9]{0,2}")
+CLIENT_NAME_PATTERN = re.compile(r"c[1-9][0-9]{0,2}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSpec:
-    """The name and site of a lab node, before it has an address."""
+    """The name and site of a lab node or client, before it has an address."""
 
     name: str
     site: str
@@ -94,8 +95,8 @@ class LabMachine:
 
     @property
     def has_podman(self) -> bool:
-        """Whether the machine runs containers: nodes do, hub and broker do not."""
-        return self.name not in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME, *OPTIONAL_SERVER_IP_OCTETS)
+        """Whether the machine runs containers: only nodes do."""
+        return bool(NODE_NAME_PATTERN.fullmatch(self.name))
 
     @property
     def namespace_path(self) -> Path:
@@ -153,6 +154,7 @@ class LabLayout:
     home: Path
     servers: tuple[str, ...] = ()
     """Names of this lab's optional server machines, such as ``hub2`` or ``db``."""
+    client_specs: tuple[NodeSpec, ...] = ()
 
     @property
     def folder(self) -> Path:
@@ -223,10 +225,18 @@ class LabLayout:
         )
 
     @property
+    def clients(self) -> tuple[LabMachine, ...]:
+        """The machines on the LAN that are not part of the fleet, like a till or a sensor."""
+        return tuple(
+            self._machine(client.name, FIRST_VM_IP_OCTET - int(client.name[1:]), client.site)
+            for client in self.client_specs
+        )
+
+    @property
     def machines(self) -> tuple[LabMachine, ...]:
-        """All machines: hub, broker, further servers, nodes."""
+        """All machines: hub, broker, further servers, nodes, clients."""
         servers = (self._machine(name, OPTIONAL_SERVER_IP_OCTETS[name]) for name in self.servers)
-        return (self.hub, self.broker, *servers, *self.nodes)
+        return (self.hub, self.broker, *servers, *self.nodes, *self.clients)
 
     def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
         """Return the lab's machines of one kind: hubs, brokers or database."""
@@ -275,6 +285,26 @@ def build_lab_layout(
         raise LabError(f"cannot create lab {name} without nodes: ask for at least one node")
     network = _network(subnet)
     return LabLayout(name=name, subnet=network, node_specs=nodes, home=home, servers=servers)
+
+
+def add_machine(lab: LabLayout, site: str | None, *, is_client: bool) -> tuple[LabLayout, str]:
+    """Return the layout with one more node or client, and the name of that machine."""
+    sites = sorted({node.site for node in lab.node_specs})
+    if site is None:
+        if len(sites) > 1:
+            raise LabError(f"cannot choose a site: the lab has {', '.join(sites)}; add --site")
+        site = sites[0]
+    if not names.is_name(site):
+        raise LabError(f"cannot use {site!r} as a site: use lower-case letters, digits and hyphens")
+    if len(lab.node_specs) + len(lab.client_specs) >= MAX_NODES:
+        raise LabError(f"cannot add a machine: a lab has at most {MAX_NODES} nodes and clients")
+    if not is_client:
+        node = NodeSpec(name=f"n{len(lab.node_specs) + 1}", site=site)
+        return replace(lab, node_specs=(*lab.node_specs, node)), node.name
+    if site not in sites:
+        raise LabError(f"cannot add a client to site {site}: choose one of {', '.join(sites)}")
+    client = NodeSpec(name=f"c{len(lab.client_specs) + 1}", site=site)
+    return replace(lab, client_specs=(*lab.client_specs, client)), client.name
 
 
 def check_lab_name(name: str) -> None:

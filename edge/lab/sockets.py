@@ -110,6 +110,8 @@ class SocketActivator:
 
     def _sync_listeners(self) -> None:
         """Close the sockets of machines that lost power, and open one for each booted machine."""
+        with contextlib.suppress(LabError):  # machines may have been added
+            self._lab = state.load_lab(self._lab.name, self._lab.home) or self._lab
         for name, listener in list(self._listeners.items()):
             if listener.is_socket_file_stale():
                 self._pause(listener)

@@ -6,6 +6,7 @@ folders.
 """
 
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -33,6 +34,7 @@ class LabRecord(
     subnet: str
     nodes: tuple[tuple[str, str], ...]
     servers: tuple[str, ...] = ()
+    clients: tuple[tuple[str, str], ...] = ()
 
 
 LAB_FILE_FORMAT_VERSION = 1
@@ -46,6 +48,7 @@ def save_lab(lab: LabLayout) -> None:
         subnet=str(lab.subnet),
         nodes=tuple((node.name, node.site) for node in lab.node_specs),
         servers=lab.servers,
+        clients=tuple((client.name, client.site) for client in lab.client_specs),
     )
     files.write(lab.definition_file, msgspec.json.encode(record))
 
@@ -117,7 +120,9 @@ def layout_of_crashed_lab(name: str, home: Path) -> LabLayout:
     if not nodes:
         nodes["n1"] = NodeSpec(name="n1", site=layout.DEFAULT_SITE)
     subnet = str(recorded.subnet) if recorded else layout.DEFAULT_SUBNET
-    return layout.build_lab_layout(name, subnet, tuple(nodes.values()), home, servers)
+    lab = layout.build_lab_layout(name, subnet, tuple(nodes.values()), home, servers)
+    clients = sorted(filter(layout.CLIENT_NAME_PATTERN.fullmatch, traces))
+    return replace(lab, client_specs=tuple(NodeSpec(name=each, site="") for each in clients))
 
 
 def reserve_lab_name(lab: LabLayout) -> None:
@@ -161,7 +166,11 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
         raise StoreError("lab.json has an invalid node name; expected n1, n2, …")
     if not set(record.servers) <= layout.OPTIONAL_SERVER_IP_OCTETS.keys():
         raise StoreError("lab.json lists an unknown server machine")
-    return layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
+    clients = tuple(NodeSpec(name=client, site=site) for client, site in record.clients)
+    if not all(layout.CLIENT_NAME_PATTERN.fullmatch(spec.name) for spec in clients):
+        raise StoreError("lab.json has an invalid client name; expected c1, c2, …")
+    lab = layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
+    return replace(lab, client_specs=clients)
 
 
 def _leftover_machines(name: str, home: Path) -> set[str]:

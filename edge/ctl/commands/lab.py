@@ -2,6 +2,7 @@
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -83,6 +84,8 @@ def up(  # noqa: PLR0913 - one parameter for each option
     if existing and not (hubs or database or broker):
         servers = existing.servers
     planned = layout.build_lab_layout(name, subnet, node_specs, _home(), servers)
+    if existing:
+        planned = replace(planned, client_specs=existing.client_specs)
     check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
@@ -109,6 +112,36 @@ def down(name: str) -> None:
 def status(opts: GlobalOptions, name: str | None) -> None:
     """Show a lab's machines, with their state and active faults."""
     _show(opts, _fleet(name or opts.context))
+
+
+@lab.command()
+@NAME_OPTION
+@click.option(
+    "--site", help="The machine's site; a device may start a new one (default: the only site)."
+)
+@click.option("--client", is_flag=True, help="Add a machine that is not part of the fleet.")
+def add(*, name: str | None, site: str | None, client: bool) -> None:
+    """Add a device or a client to a lab, and print its name.
+
+    A device enrols before the command ends. A client (c1, c2, ...) is on the devices' LAN, like a
+    till or a sensor: use `lab exec` to run programs on it, and `lab partition` to separate sites.
+    """
+    machine = _fleet(name).add(site, is_client=client)
+    _log(f"{machine.name} is at site {machine.site}, with the address {machine.address}")
+    click.echo(machine.name)
+
+
+@lab.command()
+@NAME_OPTION
+@MACHINE_ARGUMENT
+def wipe(machine: str, name: str | None) -> None:
+    """Erase a lab device's disk, and enrol it again under its name.
+
+    The device loses its keys, images and volumes, and its injected faults end. It joins like new
+    hardware, through `edgectl token create --replaces`, so the hub must be reachable.
+    """
+    _fleet(name).wipe(machine)
+    _log(f"{machine} is wiped, and has enrolled again")
 
 
 @lab.command()

@@ -26,7 +26,7 @@ from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError, LabError
-from edge.lab import podman, programs
+from edge.lab import layout, podman, programs
 from edge.lab.controller import LabController
 from edge.lab.faults import FaultInjector
 from edge.lab.layout import (
@@ -94,8 +94,11 @@ class LabFleet:
         """Store the lab's controller, and a callback that prints progress messages."""
         self.substrate = substrate
         self.faults = FaultInjector(substrate)
-        self.lab: LabLayout = substrate.lab
         self._log = log
+
+    @property
+    def lab(self) -> LabLayout:
+        return self.substrate.lab
 
     @property
     def context_name(self) -> str:
@@ -163,9 +166,10 @@ class LabFleet:
     def machine_daemon_name(self, name: str) -> str:
         """Return the name of the daemon that a lab machine runs, such as ``edge-node``.
 
-        It is "" for a single broker, because the hub starts that broker.
+        It is "" for a client, and for a single broker, because the hub starts that broker.
         """
-        self.lab.machine(name)
+        if self.lab.machine(name) in self.lab.clients:
+            return ""
         broker = BROKER_PROGRAM if self._has_cluster else ""
         servers = {
             HUB_MACHINE_NAME: HUB_PROGRAM,
@@ -202,6 +206,34 @@ class LabFleet:
         self._write_scripts()
         self.start(name)
 
+    def add(self, site: str | None, *, is_client: bool) -> LabMachine:
+        """Add a client, or add a device and wait until it has enrolled."""
+        planned, name = layout.add_machine(self.lab, site, is_client=is_client)
+        site = planned.machine(name).site
+        if not is_client:  # first, so that nothing changes if the hub is away
+            self._create_site_token(site, devices=1)
+        name = self.substrate.add(site, is_client=is_client)
+        self.boot(name)
+        if not is_client:
+            self.wait_ready(name)
+        return self.lab.machine(name)
+
+    def wipe(self, name: str) -> None:
+        """Erase a device's disk, and enrol it as its own replacement, with new keys."""
+        machine = self.lab.machine(name)
+        if not machine.has_podman:
+            raise LabError(f"cannot wipe {name}: only devices can be wiped")
+        rows = self._node_rows()  # first, so that nothing changes if the hub is away
+        self.substrate.kill(name)
+        is_enrolled = any(row["name"] == name for row in rows)
+        purpose = ("--replaces", name, "--yes") if is_enrolled else ("--site", machine.site)
+        token = self._edgectl("token", "create", *purpose)
+        self.substrate.wipe(name)
+        files.write(_join_file(machine), token.encode())
+        self.boot(name)
+        self.faults.heal(name, NODE_PROGRAM)
+        self.wait_ready(name)
+
     def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command line that runs ``argv`` on a machine."""
         machine = self.lab.machine(name)
@@ -226,19 +258,31 @@ class LabFleet:
                 }
                 for node in self.lab.nodes
             ],
+            "clients": [
+                {
+                    "name": each.name,
+                    "site": each.site,
+                    "address": each.address,
+                    "netns": each.namespace,
+                }
+                for each in self.lab.clients
+            ],
         }
 
-    def wait_ready(self) -> None:
-        """Wait until every device has enrolled and is reporting."""
+    def wait_ready(self, *names: str) -> None:
+        """Wait until these devices, or else all, have enrolled and are reporting."""
         deadline = time.monotonic() + ENROL_TIMEOUT
-        expected = {node.name for node in self.lab.nodes}
+        expected = set(names) or {node.name for node in self.lab.nodes}
         while time.monotonic() < deadline:
-            rows = json.loads(self._edgectl("get", "nodes", "-o", "json") or "[]")
+            rows = self._node_rows()
             if expected <= {row["name"] for row in rows if row["state"] == "ready"}:
                 return
             time.sleep(POLL_INTERVAL)
         logs = self.substrate.log_path(self.lab.nodes[0].name, NODE_PROGRAM).parent
         raise LabError(f"cannot bring up lab {self.lab.name}: see the logs in {logs}")
+
+    def _node_rows(self) -> list[dict[str, object]]:
+        return list(json.loads(self._edgectl("get", "nodes", "-o", "json") or "[]"))
 
     def _init_fleet(self) -> None:
         """Create the fleet's keys and initialise its hub; join files are created later."""
@@ -319,11 +363,12 @@ class LabFleet:
         for name in MIRRORED_REGISTRIES:
             self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
         for site in sorted({node.site for node in self.lab.nodes}):
-            count = sum(node.site == site for node in self.lab.nodes)
-            arguments = ("token", "create", "--site", site, "--expires", JOIN_TOKEN_LIFETIME)
-            uses = str(count + EXTRA_JOIN_TOKEN_USES)
-            token = self._edgectl(*arguments, "--uses", uses)
-            files.write(self._token(site), token.encode())
+            self._create_site_token(site, devices=sum(node.site == site for node in self.lab.nodes))
+
+    def _create_site_token(self, site: str, *, devices: int) -> None:
+        arguments = ("token", "create", "--site", site, "--expires", JOIN_TOKEN_LIFETIME)
+        token = self._edgectl(*arguments, "--uses", str(devices + EXTRA_JOIN_TOKEN_USES))
+        files.write(self._token(site), token.encode())
 
     def _wait(self, name: str, port: int) -> None:
         """Wait until a server listens; raise `LabError` if it does not."""
@@ -353,9 +398,10 @@ class LabFleet:
         return self.lab.folder / f"join-{site}.toml"
 
     def _copy_join_file(self, machine: LabMachine) -> None:
-        """Copy the site's join file to a device that has not enrolled yet."""
+        """Copy the site's join file to a device that has none and has not enrolled yet."""
         token = self._token(machine.site)
-        if token.exists() and not (machine.state / CERTIFICATE_FILE).exists():
+        is_enrolled = (machine.state / CERTIFICATE_FILE).exists()
+        if token.exists() and not is_enrolled and not _join_file(machine).exists():
             files.write(_join_file(machine), token.read_bytes())
 
     @property
@@ -417,7 +463,7 @@ class LabFleet:
     def _failed(self, program: str, arguments: Sequence[str], stderr: str) -> LabError:
         command = " ".join((program, *arguments[:2]))
         problem = stderr.strip() or "no error output"
-        return LabError(f"cannot bring up lab {self.lab.name}: {command}: {problem}")
+        return LabError(f"cannot set up lab {self.lab.name}: {command}: {problem}")
 
 
 def daemon_command(program: str) -> tuple[str, ...]:
