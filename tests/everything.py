@@ -173,19 +173,40 @@ def run_night(names: Sequence[str]) -> list[Result]:
     """Run parts of the long suite with a new seed, unless ``TUTTI_SEED`` is set."""
     seed = os.environ.setdefault("TUTTI_SEED", str(secrets.randbelow(2**31)))
     emit(f"TUTTI_SEED={seed}")
-    return run_in_parallel([step for name in names for step in night.PARTS[name].steps])
+    results = []
+    for name in names:
+        part = night.PARTS[name]
+        steps = run_in_parallel(part.steps)
+        verdict = "failed" if any(each.is_failure for each in steps) else "passed"
+        minutes = sum(each.seconds for each in steps) / 60
+        emit(f"\n===== part {name} {verdict} in {minutes:.1f} of its {part.minutes} minutes")
+        results += steps
+    return results
+
+
+def list_changed_parts(revision: str) -> int:
+    """Print the exhaustive parts that the changes since a commit touch."""
+    try:
+        names = night.touched_parts(night.changed_files(revision))
+    except subprocess.CalledProcessError:
+        emit(f"cannot compare with {revision}: name a commit, a branch or a tag")
+        return 2
+    emit(night.format_parts(names) if names else f"no part guards the changes since {revision}")
+    return 0
 
 
 def main(suite: str = "test", *parts: str) -> int:
     """Return 1 if a step failed, and 2 for an unknown part."""
     started_at = time.monotonic()
-    names = tuple(night.PARTS) if parts == ("all",) else parts
+    names = night.expand_groups(parts)
+    if len(parts) == 2 and parts[0] == "changed":
+        return list_changed_parts(parts[1])
     if suite == "test":
         results = [retry(each) for each in run_in_parallel(FOREGROUND, BACKGROUND)]
     elif names and set(names) <= set(night.PARTS):
         results = run_night(names)
     else:
-        emit(night.usage())
+        emit(f"{night.USAGE}\n\n{night.format_parts(night.PARTS)}")
         return 2 if names else 0
     heading = f"\n===== all steps, {time.monotonic() - started_at:.0f} s"
     emit("\n".join((heading, *summary(results))))

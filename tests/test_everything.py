@@ -14,7 +14,8 @@ from tests.support import lab_pool
 from tests.test_layout import ROOT, SOURCES
 
 PYTEST = "....F\n== FAILURES ==\nE  boom\nFAILED tests/x.py::test_a - boom\n1 failed\n"
-NIGHT_STEPS = [step for part in night.PARTS.values() for step in part.steps]
+NIGHT_STEPS = [step for part in night.EXHAUSTIVE_PARTS.values() for step in part.steps]
+RELEASE_STEPS = [step for part in night.RELEASE_PARTS.values() for step in part.steps]
 
 
 def test_the_summary_ends_with_the_failure_reasons(capsys):
@@ -82,12 +83,17 @@ def arguments_of(step: str) -> list[str]:
     return shlex.split(done.stderr, comments=True)
 
 
-@pytest.mark.parametrize("step", [*everything.FOREGROUND, *everything.BACKGROUND, *NIGHT_STEPS])
+@pytest.mark.parametrize(
+    "step", [*everything.FOREGROUND, *everything.BACKGROUND, *NIGHT_STEPS, *RELEASE_STEPS]
+)
 def test_every_step_is_a_recipe_and_its_files_exist(step):
     arguments = arguments_of(step)
     assert arguments
-    paths = [each for each in arguments if each.startswith("tests/")]
-    assert [path for path in paths if not (ROOT / path).exists()] == []
+    for argument in arguments:
+        path, _, test = argument.partition("::")
+        if path.startswith("tests/"):
+            assert (ROOT / path).exists()
+            assert not test or f"def {test.partition('[')[0]}(" in (ROOT / path).read_text()
 
 
 def runs_all_tests_of(step: str, file: Path) -> bool:
@@ -131,6 +137,33 @@ def test_every_long_test_belongs_to_a_part_of_the_night():
 
 def test_no_part_of_the_night_is_planned_for_more_than_half_an_hour():
     assert max(part.minutes for part in night.PARTS.values()) <= 30
+
+
+def test_a_release_is_planned_for_at_most_four_hours():
+    assert sum(night.PARTS[name].minutes for name in night.expand_groups(["release"])) <= 240
+
+
+def test_every_exhaustive_part_guards_existing_paths():
+    for name, part in night.EXHAUSTIVE_PARTS.items():
+        assert part.guards, name
+        assert [path for path in part.guards if not (ROOT / path).exists()] == []
+
+
+def test_a_change_selects_the_parts_that_guard_it():
+    parts = night.touched_parts(["node/upgrade/updater.py"])
+    assert "image-cuts" in parts
+    assert "replication" not in parts
+    assert night.touched_parts(["tests/integration/test_cdi.py"]) == ["cdi"]
+    assert night.touched_parts(["CHANGELOG.md", "nodes/upgrade"]) == []
+
+
+def test_changes_include_moved_and_untracked_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    commit = "git -c user.name=test -c user.email=test@example.org commit -qm first"
+    script = f"git init -q; touch old same; git add .; {commit}; git mv old new; touch 'a b'"
+    subprocess.run(["sh", "-ec", script], check=True)
+    assert sorted(night.changed_files("HEAD")) == ["a b", "new", "old"]
+    assert everything.main("night", "changed", "no-such-commit") == 2
 
 
 def test_the_files_that_share_labs_exist():

@@ -146,6 +146,6 @@ class VolumeInventory:
                 self._on_removed(volume)
         if _without_seeds(self._known) != _without_seeds(before or ()):
             with suppress(StoreError):  # a full disk must not stop reports
-                saved = _without_seeds(self._known)
+                saved = tuple(_without_seeds(self._known))
                 await asyncio.to_thread(self._folder.save, VOLUME_USAGE_FILE, saved)
         return self._known

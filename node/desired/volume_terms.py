@@ -23,7 +23,7 @@ class VolumeTerms(Struct, frozen=True, kw_only=True):
     is_assigned: bool = True
 
 
-History = Mapping[str, VolumeTerms]
+History = dict[str, VolumeTerms]
 
 
 def update_history(

@@ -121,6 +121,7 @@ class LabFleet:
         if not (self.lab.hub.state / "hub.toml").exists():
             self._init_fleet()
         self.start(HUB_MACHINE_NAME)
+        self._wait(HUB_MACHINE_NAME, HUB_PORT)
         self._adopt()
         self._start_others()
         if has_dashboard:
@@ -354,7 +355,6 @@ class LabFleet:
     def _adopt(self) -> None:
         if contexts.get(self.context_name)[1].hub:
             return
-        self._wait(HUB_MACHINE_NAME, HUB_PORT)
         self._log("edgectl hub adopt")
         from hub.keys import identity  # imported late: other commands do not need it
 

@@ -1,0 +1,501 @@
+"""Every `long` test, and more seeds for the random tests."""
+
+from tests.night.steps import (
+    STOCK_NETWORK,
+    STOCK_SYSTEM,
+    Part,
+    firmware,
+    firmware_with,
+    firmware_without,
+    integration,
+    on_debian,
+    stock,
+)
+
+RANDOM_CUTS = "upgrade_random_cuts"
+
+FAILOVER = ("node/failover", "netmesh")
+ROLLOUTS = ("node/rollout", "node/desired", "hub/rollouts", "edge/rollout")
+REPLICATION = ("node/replication", "edge/replicated_data.py", "edge/placement/data_moves.py")
+NETWORK = ("node/network", "node/containers/network", "edge/services")
+PACKAGES = ("edge/image/package", "edge/install", "node/systemd", "hub/systemd")
+IMAGES = ("edge/image", "firmware-images", "node/boot")
+UPDATER = ("node/upgrade", "edge/image/layout", "firmware-images")
+
+EXHAUSTIVE_PARTS = {
+    "unit": Part(
+        15,
+        "unit tests with new examples",
+        ("unit-long", "untested"),
+        ("edge", "hub", "netmesh", "node"),
+    ),
+    "adversary": Part(
+        10,
+        "100,000 forged messages",
+        ("adversary",),
+        (
+            "edge/trust",
+            "edge/documents",
+            "edge/envelope.py",
+            "edge/decoding.py",
+            "hub/intake",
+            "node/desired",
+        ),
+    ),
+    "sim-general": Part(
+        10,
+        "simulated faults and packet loss",
+        ("sim", "sim-quiet"),
+        (*FAILOVER, "edge/sim", "edge/placement", "hub/placement"),
+    ),
+    "sim-sites": Part(
+        15,
+        "simulated sites",
+        ("sim-sites 1000",),
+        (*FAILOVER, "edge/sim", "edge/placement", "hub/placement"),
+    ),
+    "sim-strict-1": Part(
+        20, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+    ),
+    "sim-strict-2": Part(
+        20, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+    ),
+    "sim-strict-3": Part(
+        20, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+    ),
+    "sim-jobs": Part(
+        20, "simulated jobs", ("sim-jobs 1000",), ("node/runs", "node/lease", "edge/runs")
+    ),
+    "sim-upgrades": Part(
+        5, "simulated upgrades", ("sim-upgrades 3000",), ("hub/upgrades", "edge/upgrades")
+    ),
+    "sim-data": Part(
+        25,
+        "simulated replication, edits and restores",
+        ("sim-data 1000",),
+        (*REPLICATION, "node/failover"),
+    ),
+    "sim-rollouts": Part(
+        5, "simulated rollouts", ("sim-rollouts 300",), ("hub/rollouts", "edge/rollout")
+    ),
+    "rollouts": Part(
+        10,
+        "canary and blue-green rollouts under faults",
+        integration("staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout"),
+        (*ROLLOUTS, "edge/ctl/rollout"),
+    ),
+    "rollout-failover": Part(
+        5,
+        "failovers during and after a rollout",
+        integration("rollout_failover"),
+        (*ROLLOUTS, "node/failover"),
+    ),
+    "placement": Part(
+        4,
+        "missing labels, refused drains and piled replicas",
+        integration("placement_advice"),
+        ("edge/placement", "hub/placement"),
+    ),
+    "deletions": Part(
+        10,
+        "thousands of deleted deployments, and a restored hub",
+        integration("deleted_deployments"),
+        ("node/desired", "hub/fleet", "hub/store"),
+    ),
+    "bundles": Part(
+        5,
+        "a site updated from an offline bundle",
+        integration("offline_bundles ctl_bundles"),
+        ("edge/bundles", "edge/ctl/bundles", "node/bundles", "node/rollout"),
+    ),
+    "pipelines": Part(
+        8,
+        "deploy keys and read-only operators",
+        integration("pipelines release_defaults"),
+        ("edge/trust", "edge/ctl/release", "edge/ctl/apply"),
+    ),
+    "succession": Part(
+        8,
+        "replaced operators, canaries and voters",
+        integration(
+            "operator_succession unverified_revisions replaced_canaries_and_voters approvals"
+        ),
+        ("edge/trust", "edge/ctl/fleet", "edge/ctl/failover"),
+    ),
+    "secrets": Part(
+        5,
+        "secret rotation under faults, and removal",
+        integration("secret_rotation secret_removal"),
+        ("edge/ctl/secrets", "edge/secret_rotation.py", "node/rollout", "hub/rollouts"),
+    ),
+    "handover": Part(
+        5,
+        "a deployment moves between operator scopes",
+        integration("handover"),
+        ("edge/trust", "edge/ctl/secrets"),
+    ),
+    "workloads": Part(
+        18,
+        "Compose, autoscaling, VMs, the examples and the demo",
+        integration(
+            "compose ctl examples offsite_backup fleet workloads scaling virtual_machines demo"
+        ),
+        ("edge/manifest", "edge/ctl/deploy", "hub/autoscaling", "node/containers", "docs/examples"),
+    ),
+    "compose": Part(
+        10,
+        "the same Compose files under Docker Compose and Tutti",
+        ("compose",),
+        ("edge/ctl/compose", "edge/ctl/deploy/fitting"),
+    ),
+    "stacks": Part(
+        5,
+        "init programs in Compose services, Swarm stack files, and revisions of earlier releases",
+        integration("compose_privileges compose_readings swarm_stack"),
+        ("edge/ctl/compose", "edge/ctl/deploy/fitting"),
+    ),
+    "cdi": Part(
+        5,
+        "GPUs, with made-up CDI specs",
+        integration("cdi"),
+        ("node/device/cdi_specs.py", "node/device/cdi_watcher.py", "edge/placement/cdi.py"),
+    ),
+    "builds": Part(
+        10,
+        "images built with Podman and Docker",
+        integration("image_builder builds build_options"),
+        ("edge/ctl/build", "edge/blobs"),
+    ),
+    "blob-store": Part(
+        5,
+        "the hub's images: followers, backups, releases",
+        integration("image_store release_transfer"),
+        ("hub/blobs", "edge/blobs", "node/upgrade"),
+    ),
+    "watch": Part(
+        5,
+        "`deploy --watch`, and large folders",
+        integration("deploy_watch"),
+        ("edge/ctl/autodeploy",),
+    ),
+    "volumes": Part(
+        10,
+        "volumes and their data",
+        integration("data duplicate_volumes rename_in_outage image_volumes volume_seeds"),
+        ("edge/ctl/volumes", "node/remote/volumes", "node/containers"),
+    ),
+    "full-disk": Part(
+        20,
+        "remote repair of a full disk",
+        integration("disk_reserve full_disk full_disk_systemd"),
+        ("node/disk", "node/device"),
+    ),
+    "log-forwarding": Part(
+        6, "a log collector on a packaged device", integration("log_forwarding"), ("node/logs",)
+    ),
+    "replication": Part(
+        20,
+        "replicated volumes, and drains under load",
+        integration("replication replication_recovery lossless_drains replication_systemd"),
+        REPLICATION,
+    ),
+    "replication-boots": Part(
+        10, "restored, outdated and damaged volumes", integration("replication_boots"), REPLICATION
+    ),
+    "replication-mixed": Part(
+        20, "replication with devices of 0.3.0", integration("replication_upgrade"), REPLICATION
+    ),
+    "volume-versions": Part(
+        20,
+        "restore points, promotions and restores",
+        integration("volume_versions"),
+        (*REPLICATION, "edge/ctl/volumes"),
+    ),
+    "replication-engine": Part(
+        8,
+        "replicated databases through 200 power cuts, and full disks",
+        integration("replication_power_cuts replication_engine"),
+        ("node/replication/engine",),
+    ),
+    "jobs": Part(
+        15,
+        "jobs and functions",
+        integration("runs runs_power update_order update_order_fleet functions compose_health"),
+        ("node/runs", "node/functions", "node/reconcile", "edge/runs"),
+    ),
+    "alerts": Part(15, "alerts and their notifications", integration("alerts"), ("hub/alerts",)),
+    "failover": Part(
+        15,
+        "failover and gossip",
+        integration("failover each_site mesh mesh_flood indirect_reports"),
+        FAILOVER,
+    ),
+    "network": Part(
+        10,
+        "network policy, site gateways, the hub proxy and IPv6",
+        integration(
+            "networking compose_networks site_dns two_sites hub_proxy ipv6_fleet ipv6_ports "
+            "discovery"
+        ),
+        (*NETWORK, "hub/relay", "node/uplink"),
+    ),
+    "network-faults": Part(
+        15,
+        "broken network programs, clients during updates, and changed addresses",
+        integration("network_faults serving_container address_swap"),
+        NETWORK,
+    ),
+    "connections": Part(
+        8,
+        "connections through link breaks, daemon restarts and power cuts",
+        integration("connections conntrack shared_network"),
+        NETWORK,
+    ),
+    "faults": Part(
+        15,
+        "damaged devices, outages, and the lab itself",
+        integration(
+            "outages device_faults crash_repair unattended lab_faults lab_machines lab_guests "
+            "lab_changes"
+        ),
+        ("node/boot", "node/device", "node/uplink", "edge/lab", "edge/ctl/lab"),
+    ),
+    "hub": Part(
+        15,
+        "one hub: crashes, restores, moves and external brokers",
+        integration(
+            "moved_hub replaced_hub hub hub_address hub_restores replaced_device external_brokers"
+        ),
+        ("hub/store", "hub/broker", "hub/keys", "hub/intake", "edge/mqtt"),
+    ),
+    "runtime": Part(
+        10,
+        "container hardening, secret files and mDNS",
+        integration("hardening mounts secret_files peers"),
+        ("node/containers", "netmesh"),
+    ),
+    "self-healing": Part(
+        6,
+        "stale PID files, swapped adapters, and Podman's Btrfs driver",
+        integration("self_healing storage_drivers"),
+        ("node/containers", "node/reconcile"),
+    ),
+    "hubs": Part(
+        20,
+        "leader election among several hubs",
+        integration("hubs hubs_lab"),
+        ("hub/leader_election", "hub/store"),
+    ),
+    "operator": Part(
+        10,
+        "the dashboard, remote access, permissions and edgectl",
+        integration(
+            "browser pictures host_access command_server secret_recipients read_access macos audit "
+            "dashboard_workers parallel_commands"
+        ),
+        (
+            "hub/dashboard",
+            "hub/api",
+            "hub/calls",
+            "node/remote",
+            "edge/remote",
+            "edge/ctl/remote",
+            "edge/ctl/home",
+            "edge/ctl/dashboard",
+            "edge/ctl/command_server",
+            "edge/ctl/audit",
+        ),
+    ),
+    "registries": Part(
+        15,
+        "registries and common container images",
+        integration("common_deploys common_images registry_faults pulls image_collection"),
+        ("node/images", "edge/registry", "edge/ctl/registry", "edge/web"),
+    ),
+    "pack-pulls": Part(
+        8,
+        "pulls of packs, with faults",
+        integration("pack_pulls hub_pulls pull_restarts"),
+        ("node/images", "edge/blobs"),
+    ),
+    "sharing": Part(
+        5,
+        "a site downloads each image once",
+        integration("image_sharing"),
+        ("node/images", "edge/blobs"),
+    ),
+    "image-origin": Part(
+        6,
+        "images of deploy keys",
+        integration("image_origin image_origin_site"),
+        ("node/images", "edge/blobs"),
+    ),
+    "upgrade": Part(
+        28,
+        "upgrades from earlier releases, and installation with pip",
+        integration("upgrade upgrade_loop device_downgrade install pip distribution"),
+        ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
+    ),
+    "image-bridge": Part(
+        30,
+        "upgrades of an image of 0.2.0",
+        firmware_without("bridge", "failed"),
+        (*UPDATER, "edge/ctl/upgrade"),
+    ),
+    "image-bridge-back": Part(
+        22,
+        "a rollback to that image",
+        firmware_with("bridge", "failed"),
+        (*UPDATER, "edge/ctl/upgrade"),
+    ),
+    "package-upgrades": Part(
+        25,
+        "`edgectl upgrade` of packaged devices under systemd",
+        integration("package_upgrades"),
+        (*PACKAGES, "node/upgrade", "edge/ctl/upgrade"),
+    ),
+    "hub-upgrade": Part(
+        15,
+        "`edge-hub upgrade` under systemd",
+        integration("hub_upgrade"),
+        ("hub/self_upgrade", "hub/systemd", "edge/image/package"),
+    ),
+    "reboots": Part(
+        10,
+        "planned reboots, and the system's journal",
+        integration("reboot journal"),
+        ("node/reboot",),
+    ),
+    "tutorials": Part(
+        8,
+        "tutorials and README",
+        integration("tutorial first_fleet readme"),
+        ("README.md", "docs/start", "edge/ctl/commands"),
+    ),
+    "interop": Part(
+        25,
+        "third-party programs",
+        ("interop",),
+        (
+            "hub/integrations",
+            "hub/telemetry",
+            "node/telemetry",
+            "edge/telemetry",
+            "edge/ctl/integrations",
+        ),
+    ),
+    "chaos": Part(
+        15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
+    ),
+    "soak-short": Part(
+        5,
+        "a real application through five fixed events",
+        integration("soak"),
+        (*NETWORK, "node/failover", "node/reconcile"),
+    ),
+    "soak-1": Part(
+        30,
+        "a real application through 100 random events",
+        ("soak 100",),
+        (*NETWORK, "node/failover", "node/reconcile"),
+    ),
+    "soak-2": Part(
+        30,
+        "the same with another seed",
+        ("soak 100 +1",),
+        (*NETWORK, "node/failover", "node/reconcile"),
+    ),
+    "rounds": Part(
+        20, "50 failovers of a strict replica", ("rounds 50",), (*FAILOVER, "node/lease")
+    ),
+    "stock-12": Part(20, "packages and units on Debian 12", stock(12, STOCK_SYSTEM), PACKAGES),
+    "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM), PACKAGES),
+    "stock-12-network": Part(
+        25,
+        "firewalls and WireGuard on Debian 12",
+        stock(12, STOCK_NETWORK),
+        (*NETWORK, "node/systemd"),
+    ),
+    "stock-13-network": Part(
+        25, "the same on Debian 13", stock(13, STOCK_NETWORK), (*NETWORK, "node/systemd")
+    ),
+    "stock-12-shipping": Part(
+        20,
+        "built images and bundles on Debian 12",
+        stock(12, "shipping"),
+        ("node/systemd", "node/images", "node/bundles"),
+    ),
+    "stock-13-shipping": Part(
+        20,
+        "the same on Debian 13",
+        stock(13, "shipping"),
+        ("node/systemd", "node/images", "node/bundles"),
+    ),
+    "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak"), PACKAGES),
+    "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak"), PACKAGES),
+    "debian-install-12": Part(
+        30, "the install guide on Debian 12", on_debian(12, "bare_debian"), PACKAGES
+    ),
+    "debian-install-13": Part(30, "the same on Debian 13", on_debian(13, "bare_debian"), PACKAGES),
+    "debian-runtime-12": Part(
+        30, "Podman and crun of Debian 12", on_debian(12, "debian_runtime"), ("node/containers",)
+    ),
+    "debian-runtime-13": Part(
+        30, "the same on Debian 13", on_debian(13, "debian_runtime"), ("node/containers",)
+    ),
+    "image-build": Part(
+        20,
+        "building, flashing and booting a device image",
+        (*integration("image_flash image_boot"), *firmware("page arm64")),
+        IMAGES,
+    ),
+    "image-cuts": Part(
+        30, "a power cut at each upgrade step", firmware("upgrade_power_cuts"), UPDATER
+    ),
+    "image-random-1": Part(
+        28,
+        "power cuts at random moments of an upgrade",
+        firmware_with(RANDOM_CUTS, "first"),
+        UPDATER,
+    ),
+    "image-random-2": Part(
+        28, "the same at other moments", firmware_with(RANDOM_CUTS, "second"), UPDATER
+    ),
+    "image-random-3": Part(
+        28, "the same at other moments", firmware_without(RANDOM_CUTS, "first", "second"), UPDATER
+    ),
+    "image-rollback": Part(
+        28,
+        "systems that crash, hang or cannot start containers",
+        firmware_without("upgrade_rollbacks", "network", "nftables", "healthy"),
+        UPDATER,
+    ),
+    "image-offline": Part(
+        25,
+        "a system that loses the network",
+        firmware_with("upgrade_rollbacks", "network"),
+        UPDATER,
+    ),
+    "image-nftables": Part(
+        20, "a system whose nft fails", firmware_with("upgrade_rollbacks", "nftables"), UPDATER
+    ),
+    "image-u-boot": Part(20, "a rollback and an upgrade under U-Boot", firmware("u_boot"), UPDATER),
+    "image-abort": Part(
+        20,
+        "a healthy system, and its abort",
+        firmware_with("upgrade_rollbacks", "healthy"),
+        UPDATER,
+    ),
+    "image-site": Part(
+        15, "a new system at a site, under requests", firmware("upgrade_site"), UPDATER
+    ),
+    "image-devices": Part(30, "faults on booted images", firmware("image"), IMAGES),
+    "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards"), IMAGES),
+    "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",), IMAGES),
+    "arm64-package": Part(
+        30, "the arm64 package, emulated", ("_emulation", *firmware("arm64_package")), PACKAGES
+    ),
+    "image-pi": Part(
+        30, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi")), IMAGES
+    ),
+}

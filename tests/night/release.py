@@ -1,0 +1,141 @@
+"""`./dev night release`: every mechanism once, on real parts.
+
+The first part is `./dev test`, and the others add only the mechanisms that it leaves out. Variants
+of a fault belong in the simulator, or in an exhaustive part.
+"""
+
+from tests.night.steps import Part, firmware_with
+
+
+def on_labs(*tests: str) -> tuple[str]:
+    """Return the step for some ``file`` or ``file::test`` of tests/integration; slowest first."""
+    paths = []
+    for each in tests:
+        file, _, test = each.partition("::")
+        path = f"tests/integration/test_{file}.py"
+        paths.append(f"{path}::test_{test}" if test else path)
+    return (f"integration-long -n 3 {' '.join(paths)}",)
+
+
+RELEASE_PARTS = {
+    "release-test": Part(10, "`./dev test`", ("test",)),
+    "release-sim": Part(
+        15,
+        "each simulation with new seeds, and the generated files",
+        (
+            "sim-combined 50",
+            "sim-strict 10",
+            "sim-jobs 10",
+            "sim-sites 10",
+            "sim-data 20",
+            "sim-upgrades 20",
+            "sim-rollouts 4",
+            "unit-long tests/test_references.py tests/test_surface.py",
+        ),
+    ),
+    "release-rollouts": Part(
+        20,
+        "rollouts, secret rotation, bundles, deploy keys and operators",
+        on_labs(
+            "offline_bundles",
+            "secret_rotation",
+            "rollouts",
+            "rollout_failover::a_restarted_standby_takes_over_the_new_revision_without_the_hub",
+            "update_order::update_with_a_rollout",
+            "ctl_rollout",
+            "pipelines::the_examples_release_an_image",
+            "operator_succession::new_device_and_operator_recognise_the_old_devices",
+            "secret_removal::value_leaves_hub_and_device_for_good_and_can_be_set_again",
+            "audit",
+        ),
+    ),
+    "release-workloads": Part(
+        20,
+        "functions, autoscaling, VMs, GPUs, builds, image sharing and alerts",
+        on_labs(
+            "alerts::lost_device_alerts_once_by_edgectl_mqtt_and_webhook",
+            "virtual_machines::a_guest_boots_answers_at_its_console_and_powers_off",
+            "scaling",
+            "compose_health::conditions_order_the_first_start_an_update_and_a_reboot",
+            "compose_health::service_that_dies_after_two_seconds_fails_every_deploy",
+            "functions::each_message_starts_a_run_in_order_without_the_hub",
+            "functions::http_post_returns_the_output_or_the_failed_run",
+            "cdi::podman_resolves_the_names_that_devices_report",
+            "cdi::compose_service_on_the_host_network_gets_its_gpu",
+            "builds::a_dockerfile_runs_on_every_device",
+            "builds::a_small_change_is_uploaded_as_a_delta",
+            "deploy_watch::each_save_is_deployed_and_its_log_is_printed",
+            "image_sharing::three_devices_download_each_layer_once",
+            "shared_network",
+            "swarm_stack::services_run_where_the_stack_file_says",
+            "self_healing::stale_pid_file_heals_after_a_power_cut",
+        ),
+    ),
+    "release-data": Part(
+        25,
+        "replication, restore points, a full disk, and a real application",
+        on_labs(
+            "replication",
+            "soak",
+            "replication_boots::restored_disk_yields_to_the_newer_copy",
+            "volume_versions::dropped_table_returns_after_the_printed_undo",
+            "full_disk::device_that_boots_with_a_full_disk_is_repaired_remotely",
+            "reboot::a_site_reboots_without_losing_a_request_or_data",
+        ),
+    ),
+    "release-network": Part(
+        20,
+        "sites, gateways, DNS, IPv6, enrolment, several hubs and the lab",
+        on_labs(
+            "hubs_lab::status_doctor_and_events_show_the_leader",
+            "hubs_lab::follower_replaces_a_lost_leader[kill-boot]",
+            "two_sites",
+            "each_site",
+            "hub_proxy",
+            "indirect_reports",
+            "lab_changes",
+            "mesh::mdns_finds_devices_after_all_addresses_change",
+            "site_dns::only_device_answers_beside_a_listener_on_loopback",
+            "connections::failover_resets_a_reading_caller",
+            "ipv6_fleet",
+            "replaced_device",
+            "unattended",
+        ),
+    ),
+    "release-upgrades": Part(
+        30,
+        "upgrades from the last release, packages under systemd, and log forwarding",
+        on_labs(
+            "package_upgrades::a_released_device_upgrades_rolls_back_and_upgrades_twice",
+            "hub_upgrade::release_that_migrates_and_crashes_is_rolled_back_with_the_backup",
+            "hub_upgrade::good_release_is_committed_although_the_command_is_killed",
+            "upgrade::a_fleet_goes_over_machine_by_machine[d4bdac93-hub]",
+            "upgrade::a_fleet_goes_over_machine_by_machine[d4bdac93-devices]",
+            "upgrade::the_way_back[d4bdac93]",
+            "log_forwarding::logs_arrive_once_both_manifests_allow_it",
+        ),
+    ),
+    "release-interop": Part(
+        15,
+        "the tutorial, a Compose stack, Prometheus and an MQTT client",
+        (
+            *on_labs(
+                "tutorial::tutorial_commands_work_verbatim[podman5]",
+                "readme",
+                "first_fleet",
+            ),
+            "compose -k \"'five_services and tutti'\"",
+            "interop -k \"'prometheus or mosquitto'\"",
+        ),
+    ),
+    "release-debian": Part(
+        30,
+        "the package on Debian 13, with its unit and AppArmor",
+        ("stock -k \"'trixie and sandbox'\"",),
+    ),
+    "release-image": Part(
+        30,
+        "a device image: one build, one rollback and one upgrade",
+        firmware_with("upgrade_rollbacks", "\"'crash or second_wave'\""),
+    ),
+}
