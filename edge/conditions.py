@@ -7,7 +7,8 @@ values that it does not know, so adding one needs no schema version. Released on
 from collections.abc import Sequence
 from typing import Protocol
 
-from msgspec.structs import replace
+from msgspec import Struct
+from msgspec.structs import asdict, replace
 
 from edge.model import CONDITION_VALUE_MAX, CONDITIONS_MAX, Condition, ReplicaStatus
 
@@ -25,7 +26,10 @@ LOG_FORWARDING = "log-forwarding"
 COMPATIBLE_COPY = "compatible-copy"
 """``running``: a downgraded device runs the revision's copy for Tutti 0.2.0. Set by the hub."""
 RECOVERY = "recovery"
-"""``promote``: the replica waits for an operator to promote its data; see `Promotion`."""
+"""No online device has the replica's current data.
+
+``promote`` has the values of a `Promotion`. With ``restore``, there is no copy to promote.
+"""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 
@@ -36,6 +40,25 @@ class HasConditions(Protocol):
     @property
     def conditions(self) -> Sequence[Condition]:
         """Return the replica's conditions."""
+
+
+class Promotion(Struct, frozen=True):
+    """The arguments of an `edgectl volumes promote` that would start a waiting replica."""
+
+    volume: str
+    """``deployment/volume``."""
+    node: str
+    option: str = ""
+    """``--empty``, ``--allow-damaged`` or ""."""
+
+    @property
+    def command(self) -> str:
+        """Return the command line."""
+        return f"edgectl volumes promote {self.volume}@{self.node} {self.option}".rstrip()
+
+    def to_condition(self, summary: str = "") -> Condition:
+        """Return the replica's condition; ``summary`` describes the state of the data to people."""
+        return create(RECOVERY, "promote", **asdict(self), summary=summary)
 
 
 def create(kind: str, code: str, **values: str) -> Condition:
@@ -61,6 +84,15 @@ def find_value(replica: HasConditions, kind: str, name: str) -> str:
     """Return a value of a replica's first condition of a kind, or ""."""
     condition = find(replica, kind)
     return condition.values.get(name, "") if condition else ""
+
+
+def find_promotion(replica: HasConditions) -> Promotion | None:
+    """Return the promotion that would start a replica, if it waits for one."""
+    condition = find(replica, RECOVERY, "promote")
+    if condition is None:
+        return None
+    values = condition.values
+    return Promotion(values.get("volume", ""), values.get("node", ""), values.get("option", ""))
 
 
 def advise(command: str) -> Condition:

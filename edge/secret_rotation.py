@@ -1,13 +1,10 @@
-"""Rules for secret rotation that devices, the hub and `edgectl` share.
-
-A device reports a replica's rotation state as a prefix of `ReplicaStatus.reason`. A new field would
-be dropped from all reports as long as the fleet has one older device.
-"""
+"""Rules for secret rotation that devices, the hub and `edgectl` share."""
 
 from collections.abc import Mapping
 from typing import Literal
 
-from edge import secret_files
+from edge import conditions, secret_files
+from edge.conditions import HasConditions
 from edge.documents import Deployment
 from edge.model import Workload
 
@@ -24,8 +21,7 @@ REASON_PREFIXES: Mapping[RotationState, str] = {
     "baking": "secret rotation in progress: ",
     "failed": "secret rotation failed: ",
 }
-"""The hub parses these, so they must not change."""
-FAILED_SECRETS_PREFIX = "with the new value of "
+"""Tutti 0.3.0 parses these, so they must not change."""
 
 
 def format_reason(state: RotationState, *details: str) -> str:
@@ -33,15 +29,15 @@ def format_reason(state: RotationState, *details: str) -> str:
     return REASON_PREFIXES[state] + "; ".join(filter(None, details))
 
 
-def parse_state(reason: str) -> RotationState | None:
-    """Return the rotation state in a replica's status reason, or None if it is not rotating."""
-    return next((state for state, text in REASON_PREFIXES.items() if reason.startswith(text)), None)
+def reported_state(replica: HasConditions) -> RotationState | None:
+    """Return a replica's rotation state, or None if it is not rotating."""
+    states = (e for e in REASON_PREFIXES if conditions.find(replica, conditions.ROTATION, e))
+    return next(states, None)
 
 
-def parse_failed_secrets(reason: str) -> list[str]:
-    """Return the full names of the secrets in the status reason of a failed rotation."""
-    names = reason.partition(FAILED_SECRETS_PREFIX)[2].partition(":")[0]
-    return [name for name in names.split(", ") if "/" in name]
+def failed_secrets(replica: HasConditions) -> list[str]:
+    """Return the full names of the secrets with whose new values a replica fails."""
+    return conditions.find_value(replica, conditions.ROTATION, "secrets").split()
 
 
 def is_staged(deployment: Deployment | None) -> bool:

@@ -27,11 +27,9 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     ] = ()
     count: Annotated[Counter, doc("total number of affected devices, deployments, …")] = 0
     sites: Annotated[tuple[str, ...], doc(f"up to {ALERT_SUBJECTS_MAX} affected sites")] = ()
-
-    @property
-    def is_resolving(self) -> bool:
-        """Return whether the problem is gone, and the alert ends unless it comes back."""
-        return self.text.endswith(RESOLVING_SUFFIX)
+    is_resolving: Annotated[bool, doc("the problem is gone; the alert ends unless it returns")] = (
+        False
+    )
 
 
 class Alerts(Struct, frozen=True, kw_only=True):

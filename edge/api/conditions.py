@@ -1,8 +1,12 @@
 """The API type of a replica's conditions."""
 
 from collections.abc import Iterable
+from typing import Annotated
 
+from edge.api import doc
 from edge.model import Condition
+
+HasConditionsFlag = Annotated[bool, doc("whether the hub is new enough to list `conditions`")]
 
 
 class ConditionRow(Condition, frozen=True, forbid_unknown_fields=False):

@@ -9,6 +9,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from edge.api import doc
+from edge.api.conditions import HasConditionsFlag
 from edge.api.nodes import ReplicaRow, Timestamp
 from edge.model import SealedText
 from edge.names import Counter
@@ -91,6 +92,7 @@ class Status(Struct, frozen=True, kw_only=True):
     unplaced: tuple[UnplacedRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     failures: Annotated[tuple[FailureRow, ...], doc("failing replicas of the newest revision")] = ()
+    has_conditions: HasConditionsFlag = False
 
 
 class Revision(Struct, frozen=True, kw_only=True):

@@ -7,11 +7,12 @@ others for its own decisions.
 from typing import Annotated
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from edge.api import doc
-from edge.api.conditions import ConditionRow
+from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
-from edge.model import DeviceProblem, Facts, Port, VolumeStatus
+from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus
 from edge.names import Counter
 
@@ -212,11 +213,17 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
         """Return whether a service fails its health check, and its container is left running."""
         return self.state == "running" and not self.healthy and self.job is None
 
+    def with_note(self, text: str, *conditions: Condition) -> "ReplicaRow":
+        """Return the row with a text added to its reason, and the conditions that it describes."""
+        reason = "; ".join(filter(None, (self.reason, text)))
+        return replace(self, reason=reason, conditions=self.conditions + condition_rows(conditions))
+
 
 class Replicas(Struct, frozen=True, kw_only=True):
     """The assignment and reported status of replicas, sorted by replica ID."""
 
     replicas: tuple[ReplicaRow, ...] = ()
+    has_conditions: HasConditionsFlag = False
 
 
 class VoucherRow(Struct, frozen=True, kw_only=True):

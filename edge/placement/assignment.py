@@ -20,8 +20,9 @@ from typing import assert_never
 import msgspec
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.documents import schemas
-from edge.model import Workload
+from edge.model import Condition, Workload
 from edge.names import (
     NodeName,
     Slot,
@@ -49,6 +50,8 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
     """The temporarily unavailable device that holds the replica's data, if any."""
     remedy: str = ""
     """For replicated data on that device: how to start the replica."""
+    conditions: tuple[Condition, ...] = ()
+    """The remedy, for programs."""
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
@@ -458,20 +461,23 @@ def _place_at_data(
         ask = _with_previous(fleet, ask, slot, name)
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
         is_away = not ask.stays and filters.node_unavailable_reason(ask, fleet.nodes[name])
-        fleet.blocked[slot] = Unplaced(
-            slot=slot,
-            reasons={name: why if is_away else f"the replica's data is on this device, but {why}"},
-            waits_for=name if is_away else None,
-            remedy=_replicated_remedy(fleet, ask, slot, node),
-        )
+        if is_away:
+            waiting = Unplaced(slot=slot, reasons={name: why}, waits_for=name)
+            fleet.blocked[slot] = _with_replicated_remedy(fleet, ask, waiting, node)
+        else:
+            why = f"the replica's data is on this device, but {why}"
+            fleet.blocked[slot] = Unplaced(slot=slot, reasons={name: why})
 
 
-def _replicated_remedy(fleet: _Fleet, ask: Ask, slot: Slot, node: NodeView) -> str:
+def _with_replicated_remedy(fleet: _Fleet, ask: Ask, waiting: Unplaced, node: NodeView) -> Unplaced:
     if not any(each.replicate for each in _colocated_workloads(ask)):
-        return ""
+        return waiting
     if node.reporting and node.scheduling != "active":
-        return f"run `edgectl node uncordon {node.name}`"
-    return fleet.data.recovery_advice(ask, slot) or f"it starts once {node.name} is ready"
+        command = f"edgectl node uncordon {node.name}"
+        return replace(waiting, remedy=f"run `{command}`", conditions=(conditions.advise(command),))
+    if recovery := fleet.data.find_recovery(ask, waiting.slot):
+        return replace(waiting, remedy=recovery.text, conditions=recovery.to_conditions())
+    return replace(waiting, remedy=f"it starts once {node.name} is ready")
 
 
 def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:

@@ -136,12 +136,11 @@ class VolumeIndex:
         """Return the device with a replica's newest replicated data, if any reports some."""
         return next((each.node for each in self._replicated(_members(ask, slot))), None)
 
-    def recovery_advice(self, ask: Ask, slot: Slot) -> str:
-        """Return how to start a replicated workload without its original, or ""."""
+    def find_recovery(self, ask: Ask, slot: Slot) -> replicated.Recovery | None:
+        """Return how to start a replicated workload without its original."""
         names = _replicated_volumes(_members(ask, slot))
         reports = self._reports.for_replica(slot)
-        recovery = replicated.find_recovery(reports, slot, names) if names else None
-        return recovery.text if recovery else ""
+        return replicated.find_recovery(reports, slot, names) if names else None
 
     def _replicated(self, members: Members) -> list[ReplicaDataLocation]:
         """Return the devices with a unit's replicated data, the best first.

@@ -8,6 +8,9 @@ from collections.abc import Collection, Iterable, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import conditions
+from edge.conditions import Promotion
+from edge.model import Condition
 from edge.model.replication import DataStatus
 from edge.names import NodeName, deployment_of, parts_of, workload_of
 from edge.placement import data_moves, volumes
@@ -51,8 +54,21 @@ class Recovery(Struct, frozen=True, kw_only=True):
 
     state: str
     remedy: str
-    command: str = ""
-    """The `promote` command in the remedy; "" if no online device has data to promote."""
+    promotion: Promotion
+    has_copy: bool = True
+    """Whether an online device has data to promote; if not, a backup must be restored first."""
+
+    @property
+    def command(self) -> str:
+        """Return the `promote` command in the remedy; "" if there is nothing to promote yet."""
+        return self.promotion.command if self.has_copy else ""
+
+    def to_conditions(self) -> tuple[Condition, ...]:
+        """Return the conditions of the replica that waits for this recovery."""
+        advice = conditions.advise(self.promotion.command)
+        if self.has_copy:
+            return self.promotion.to_condition(self.state), advice
+        return conditions.create(conditions.RECOVERY, "restore"), advice
 
     @property
     def text(self) -> str:
@@ -137,12 +153,17 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
     state = _describe_original(holders)
     with_files = [each for each in holders if each.status.role != "none"]
     copy = next((each for each in with_files if each.is_online), None)
-    promote = f"edgectl volumes promote {volume}@{copy.node if copy else 'NODE'}"
+    promotion = Promotion(volume, copy.node if copy else "NODE")
     if copy is None:
         offline = join_truncated(each.node for each in with_files)
         wait = f"bring back {offline}, or " if offline else ""
-        restore = f"restore a backup and run `{promote}`, which leaves all later writes behind"
-        return Recovery(state=f"{state}, and no online device has a copy", remedy=wait + restore)
+        restore = f"restore a backup and run `{promotion.command}`"
+        return Recovery(
+            state=f"{state}, and no online device has a copy",
+            remedy=f"{wait}{restore}, which leaves all later writes behind",
+            promotion=promotion,
+            has_copy=False,
+        )
     newer = [each.node for each in with_files if _is_better(each, copy, holders)]
     wait = f"bring back {join_truncated(newer)}, or " if newer else ""
     source = f"the copy on {copy.node}"
@@ -154,9 +175,9 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
     if copy.status.is_damaged:
         wait += "restore a backup, or "
         source += ", which is damaged,"
-        promote += " --allow-damaged"
-    start = f"start from {source} with `{promote}`, which leaves behind {loss}"
-    return Recovery(state=state, remedy=wait + start, command=promote)
+        promotion = replace(promotion, option="--allow-damaged")
+    start = f"start from {source} with `{promotion.command}`, which leaves behind {loss}"
+    return Recovery(state=state, remedy=wait + start, promotion=promotion)
 
 
 def _is_better(other: Holder, copy: Holder, holders: Sequence[Holder]) -> bool:

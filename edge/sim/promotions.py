@@ -1,12 +1,11 @@
 """Finds the `edgectl volumes promote` commands that `ps` prints, and runs them as edgectl does."""
 
-import re
 from dataclasses import dataclass, replace
 from functools import partial
 
 from msgspec import structs
 
-from edge import control_labels
+from edge import conditions, control_labels
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.names import numbered_slot, workload_of
@@ -20,10 +19,6 @@ from edge.sim.hub import SimHub
 from edge.sim.operator import SimOperator
 from hub.api import rows
 
-COMMAND_PATTERN = re.compile(
-    r"edgectl volumes promote (?P<deployment>[\w-]+)/(?P<volume>[\w-]+)@(?P<node>[\w-]+)"
-    r"(?P<options>( --[\w-]+)*)"
-)
 INSPECT_SECONDS = 2 * STEP_SECONDS[1]
 """The longest time that a device takes to check its copy."""
 
@@ -31,18 +26,18 @@ INSPECT_SECONDS = 2 * STEP_SECONDS[1]
 def printed_commands(hub: SimHub) -> dict[str, tuple[str, PromoteVolumeRequest]]:
     """Return the device and the request of the command that is shown for each waiting replica."""
     view = hub.state.view(hub.now)
-    statuses = view.statuses
-    reasons = [(row.slot, row.reason) for row in rows.replica_rows(view) if row.state != "running"]
     commands = {}
-    for slot, reason in reasons:
-        if (command := COMMAND_PATTERN.search(reason)) and command["node"] in statuses:
+    for row in rows.replica_rows(view):
+        promotion = conditions.find_promotion(row)
+        if promotion and row.state != "running" and promotion.node in view.statuses:
+            deployment, _, volume = promotion.volume.partition("/")
             request = PromoteVolumeRequest(
-                deployment=command["deployment"],
-                volume=command["volume"],
-                allow_empty="--empty" in command["options"],
-                allow_damaged="--allow-damaged" in command["options"],
+                deployment=deployment,
+                volume=volume,
+                allow_empty=promotion.option == "--empty",
+                allow_damaged=promotion.option == "--allow-damaged",
             )
-            commands[slot] = (command["node"], request)
+            commands[row.slot] = (promotion.node, request)
     return commands
 
 

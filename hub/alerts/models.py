@@ -101,6 +101,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             subjects=self.subjects[:ALERT_SUBJECTS_MAX],
             count=len(self.subjects),
             sites=self.sites[:ALERT_SUBJECTS_MAX],
+            is_resolving=self.is_resolving,
         )
 
 

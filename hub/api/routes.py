@@ -304,7 +304,8 @@ class Api:
         """List the replicas of one deployment, or of all deployments."""
         name = requests.get_query_param(request, "deployment")
         return await self._poll(
-            request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
+            request,
+            lambda: Replicas(replicas=rows.replica_rows(self._view(), name), has_conditions=True),
         )
 
     async def list_deployments(self, request: Request) -> Response:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec import convert, structs, to_builtins
 
-from edge import placement, secret_rotation
+from edge import conditions, placement, secret_rotation
 from edge.api import deployments
 from edge.api.conditions import condition_rows
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
@@ -30,7 +30,6 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
-from edge.boot_wait import BOOT_WAIT_REASON
 from edge.documents import compatible, schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
@@ -181,7 +180,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
     rows = [row for device in devices for row in _replicas_on(view, device, prefix, candidates)]
     duplicates_first = sorted(view.left_behind, key=lambda each: not each.is_duplicate)
     left_on = {(each.slot, each.runs_on): each for each in duplicates_first}
-    for index, row in enumerate(rows if left_on else ()):
+    for index, row in enumerate(rows):
         volume = left_on.get((Slot(row.slot), NodeName(row.node)))
         if volume and volume.is_duplicate:
             note = row.data_note or f"{volume.name} was {volume.reason}"
@@ -211,6 +210,7 @@ def deployment_status(view: FleetView, name: str) -> Status | None:
         unplaced=tuple(_unplaced_row(each) for each in _unschedulable(view.placement, name)),
         replicas=replica_rows(view, name),
         failures=tuple(_failure_rows(view, name, stored.counter[0])),
+        has_conditions=True,
     )
 
 
@@ -295,9 +295,7 @@ def _replicas_on(
     for slot in {**reported, **wanted}:
         if not slot.startswith(prefix):
             continue
-        status = reported.get(slot) or _waiting(
-            wanted[slot], _waiting_reason(view, device, wanted[slot])
-        )
+        status = reported.get(slot) or _unreported_status(view, device, wanted[slot])
         row = ReplicaRow(
             slot=slot,
             deployment=status.deployment,
@@ -324,10 +322,10 @@ def _replicas_on(
         )
         row = _with_rotation_state(view, row) if slot in wanted else row
         if slot in reported and _runs_compatible_copy(view, device, status):
-            reason = "; ".join(filter(None, (row.reason, compatible.RUNS_COPY_REASON)))
-            row = structs.replace(row, reason=reason)
+            runs_copy = conditions.create(conditions.COMPATIBLE_COPY, "running")
+            row = row.with_note(compatible.RUNS_COPY_REASON, runs_copy)
         if alarm and slot not in reported:
-            row = structs.replace(row, reason=alarm)
+            row = structs.replace(row, reason=alarm, conditions=())
         if is_unreachable:
             is_gone = link.state in FAILOVER_STATES
             stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
@@ -355,18 +353,20 @@ def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
     deployment = view.ledger.deployments.get(row.deployment)
     if deployment is None or row.workload not in secret_rotation.services_with_secrets(deployment):
         return row
-    reported = secret_rotation.parse_state(row.reason)
+    reported = secret_rotation.reported_state(row)
     rotation = view.rotations.get(row.deployment)
     state = rotation.states.get((row.node, row.slot)) if rotation else None
     if state is None:
         return structs.replace(row, rotation=reported or "current")
     text = "still has the old value" if state == "waiting" else "has the new value"
     reason = secret_rotation.format_reason(state, text, "" if reported else row.reason)
-    return structs.replace(row, rotation=state, reason=reason)
+    others = (each for each in row.conditions if each.kind != conditions.ROTATION)
+    updated = condition_rows((*others, conditions.create(conditions.ROTATION, state)))
+    return structs.replace(row, rotation=state, reason=reason, conditions=updated)
 
 
-def _waiting_reason(view: FleetView, device: DeviceStatus, place: ReplicaPlace) -> str:
-    """Return why a device does not report a replica that is assigned to it."""
+def _unreported_status(view: FleetView, device: DeviceStatus, place: ReplicaPlace) -> ReplicaStatus:
+    """Return the status of an assigned replica that its device does not report."""
     document = view.ledger.deployments.get(place.deployment)
     if (
         document is not None
@@ -375,12 +375,13 @@ def _waiting_reason(view: FleetView, device: DeviceStatus, place: ReplicaPlace) 
         and device.schema < schemas.required_schema(document)[0]
     ):
         problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
-        return f"{problem}; upgrade the device, or deploy again"
+        return _waiting(place, f"{problem}; upgrade the device, or deploy again")
     assignment = view.cache.get(f"assignment/{device.device}")
     held = device.latest.report.held if device.latest else ()
     if assignment and any(each.digest == assignment.digest for each in held):
-        return "the device has received it but not started it; see `edgectl events`"
-    return "scheduled; waiting for the device to report"
+        reason = "the device has received it but not started it; see `edgectl events`"
+        return conditions.add(_waiting(place, reason), conditions.advise("edgectl events"))
+    return _waiting(place, "scheduled; waiting for the device to report")
 
 
 def _waiting(place: ReplicaPlace, reason: str) -> ReplicaStatus:
@@ -399,17 +400,18 @@ def _waiting(place: ReplicaPlace, reason: str) -> ReplicaStatus:
 def _mark_unknown(row: ReplicaRow, connection: str, stuck: str) -> ReplicaRow:
     reason = f"{row.node} is {connection}; it was {row.state} when last heard from"
     reason += f"; no device can take it over: {stuck}" if stuck else ""
-    return structs.replace(row, state="unknown", healthy=False, reason=reason)
+    past = tuple(each for each in row.conditions if each.kind == conditions.EXIT)
+    return structs.replace(row, state="unknown", healthy=False, reason=reason, conditions=past)
 
 
 def _with_boot_wait(view: FleetView, row: ReplicaRow, link: Connectivity) -> ReplicaRow:
     """Explain why neighbours that have just booted do not take a replica over."""
-    if link.reason != BOOT_WAIT_REASON or not row.wanted:
+    if not (link.is_awaited and row.wanted):
         return row
     spec = view.targets.spec_for_replica(Slot(row.slot))
     if spec is None or not moves.can_fail_over(spec[1], row.slot) or replicating_workload(*spec):
         return row
-    return structs.replace(row, reason=f"{row.reason}; {link.reason}")
+    return row.with_note(link.reason)
 
 
 def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
@@ -420,7 +422,9 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
         for name, device in view.statuses.items()
         if name in gone or device.scheduling == "drained"
     }
-    for name, device in view.statuses.items() if remaining else ():
+    if not remaining:
+        return {}
+    for name, device in view.statuses.items():
         is_online = device.is_reporting and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
@@ -457,6 +461,7 @@ def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
         healthy=False,
         slot=unplaced.slot,
         reason=placement.explain(unplaced),
+        conditions=condition_rows(unplaced.conditions),
         wanted=version,
     )
 

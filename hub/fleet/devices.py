@@ -16,6 +16,7 @@ from typing import Literal, Protocol, TypeVar
 import msgspec
 from msgspec import Struct, field
 
+from edge import legacy_status
 from edge.documents import Member, Report, Scheduling, schemas
 from edge.model import DeviceProblem, Facts, Neighbour, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
@@ -204,11 +205,10 @@ def to_received_report(
         labels = previous.labels
     else:
         labels = facts_labels(facts) if facts else {}
+    report = legacy_status.translate_report(report)
     neighbours = tuple(map(_intern, report.neighbours))
     return ReceivedReport(
-        report=msgspec.structs.replace(
-            schemas.restore_upgrade_status(report), neighbours=neighbours
-        ),
+        report=msgspec.structs.replace(report, neighbours=neighbours),
         received_at=at,
         facts=facts,
         labels=labels,

@@ -91,6 +91,8 @@ class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
 
     state: ConnectivityState
     reason: str = ""
+    is_awaited: bool = False
+    """Whether its neighbours wait for it to boot before they take over its data and jobs."""
 
 
 CONNECTED = Connectivity(state="heard")
@@ -206,8 +208,8 @@ def _disconnected_state(reports: list[PeerObservation], *, is_proven: bool) -> C
     if dead := _observers(reports, {"dead"}):
         text = f"dead according to {_join_names(dead)}{_reason(reports)}"
         return Connectivity(state="dead", reason=text)
-    if any(each.neighbour.reason == BOOT_WAIT_REASON for each in reports):
-        return Connectivity(state="offline", reason=BOOT_WAIT_REASON)
+    if any(each.neighbour.is_awaited for each in reports):
+        return Connectivity(state="offline", reason=BOOT_WAIT_REASON, is_awaited=True)
     return Connectivity(state="offline")
 
 

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import replicated_data
+from edge import conditions, replicated_data
 from edge.api.nodes import ReplicaRow
+from edge.conditions import Promotion
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.placement import data_moves, replicated, volumes
@@ -16,7 +17,7 @@ from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 
-PROMOTE_COMMAND = "edgectl volumes promote"
+REMEDY_CONDITIONS = frozenset({conditions.RECOVERY, conditions.ADVICE})
 
 
 def replicated_units(
@@ -64,12 +65,14 @@ def with_recovery_advice(
     online = [each for each in devices.values() if each.data and each.is_reporting]
     rows = list(rows)
     for at in stranded:
-        row = replace(rows[at], reason=_with_device_names(rows[at].reason, ledger))
+        row = _with_device_names(rows[at], ledger)
         assigned = history.deployment(row.deployment, row.wanted)
         deployment = assigned or ledger.deployments.get(row.deployment)
         nearby = reports.for_replica(row.slot)
-        if row.state == "unknown" and (text := _lost_target_advice(row, deployment, online)):
-            row = replace(row, reason=f"{row.reason}; {text}")
+        if row.state == "unknown" and (
+            advised := _with_lost_target_advice(row, deployment, online)
+        ):
+            row = advised
         elif deployment and nearby:
             recovery = replicated_data.recovery_advice(deployment, row.slot, nearby)
             row = _with_recovery(row, recovery, nearby) if recovery else row
@@ -77,48 +80,60 @@ def with_recovery_advice(
     return rows
 
 
-def _with_device_names(reason: str, ledger: Ledger) -> str:
+def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
     """Replace device IDs with names; a device forgets the name of a revoked neighbour."""
-    words = re.split(r"([^\w-]+)", reason)
-    return "".join(ledger.members[e].member.name if e in ledger.members else e for e in words)
+
+    def rename(text: str) -> str:
+        words = re.split(r"([^\w-]+)", text)
+        return "".join(ledger.members[e].member.name if e in ledger.members else e for e in words)
+
+    renamed = (
+        replace(condition, values={key: rename(text) for key, text in condition.values.items()})
+        for condition in row.conditions
+    )
+    return replace(row, reason=rename(row.reason), conditions=tuple(renamed))
 
 
 def _with_recovery(row: ReplicaRow, recovery: Recovery, reports: Sequence[Holder]) -> ReplicaRow:
     """Combine the hub's remedy with the device's, which knows less about offline devices."""
-    if recovery.text in row.reason:
-        return row
-    if row.state == "waiting" and any(
-        e.node == row.node and e.is_original and row.slot in e.status.slots for e in reports
-    ):
+    if not row.node and conditions.find(row, conditions.RECOVERY):
+        return row  # the scheduler has added it
+    own = [each for each in reports if each.node == row.node and row.slot in each.status.slots]
+    if row.state == "waiting" and any(each.is_original for each in own):
         return row  # it has the original, and waits for something else
-    if not (recovery.command and PROMOTE_COMMAND in row.reason):
-        return replace(row, reason="; ".join(filter(None, (row.reason, recovery.text))))
-    reason = recovery.text
-    if row.reason.endswith(recovery.command) and "; " in row.reason:
-        state = row.reason.partition("; ")[0]  # the device also knows the age of its copy
-        reason = f"{state}; {recovery.remedy}"
-    note = "" if PROMOTE_COMMAND in row.data_note else row.data_note
-    return replace(row, reason=reason, data_note=note)
+    reported = conditions.find_promotion(row)
+    if reported and recovery.has_copy:
+        summary = conditions.find_value(row, conditions.RECOVERY, "summary")
+        if summary and reported == recovery.promotion:  # the device also knows the age of its copy
+            recovery = replace(recovery, state=summary)
+        others = tuple(each for each in row.conditions if each.kind not in REMEDY_CONDITIONS)
+        has_remedy_in_note = any(each.status.hold for each in own)
+        note = "" if has_remedy_in_note else row.data_note
+        row = replace(row, reason="", data_note=note, conditions=others)
+    return row.with_note(recovery.text, *recovery.to_conditions())
 
 
-def _lost_target_advice(
+def _with_lost_target_advice(
     row: ReplicaRow, deployment: Deployment | None, sources: Iterable[DeviceStatus]
-) -> str:
-    """Return how to start an unreplicated replica from the data that the source of a move has."""
+) -> ReplicaRow | None:
+    """Add how to start an unreplicated replica from the data that the source of a move has."""
     workloads = deployment.workloads if deployment else ()
     workload = next((each for each in workloads if each.name == row.workload), None)
     if deployment is None or workload is None or not row.node:
-        return ""
+        return None
     if replicated_data.replicating_workload(deployment, workload):
-        return ""
+        return None
     for source in sources:
         intact = (e for e in source.data or () if row.slot in e.slots and not e.is_damaged)
         if any(each.role == "copy" or each.move == "handed-over" for each in intact):
             unit = data_moves.replicated_workloads(deployment, workload)
             volume = min((v for e in unit for v in volumes.named_volumes(e)), default="VOLUME")
-            steps = f"`edgectl volumes promote {deployment.name}/{volume}@{source.name}`"
+            promotion = Promotion(f"{deployment.name}/{volume}", source.name)
+            commands = [promotion.command]
             if source.scheduling != "active":
-                steps = f"`edgectl node uncordon {source.name}`, then {steps}"
+                commands.insert(0, f"edgectl node uncordon {source.name}")
+            steps = ", then ".join(f"`{each}`" for each in commands)
             copy = f"the copy on {source.name}, without what it wrote on {row.node} since"
-            return f"its data was being moved; to start from {copy}, run {steps}"
-    return ""
+            text = f"its data was being moved; to start from {copy}, run {steps}"
+            return row.with_note(text, promotion.to_condition(), conditions.advise(commands[0]))
+    return None

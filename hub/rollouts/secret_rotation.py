@@ -92,8 +92,8 @@ class _Device(Struct, frozen=True, kw_only=True):
 
     @property
     def states(self) -> set[RotationState]:
-        reasons = (self.reported[e.slot].reason for e in self.users if e.slot in self.reported)
-        return {state for reason in reasons if (state := rules.parse_state(reason))}
+        statuses = (self.reported[e.slot] for e in self.users if e.slot in self.reported)
+        return {state for status in statuses if (state := rules.reported_state(status))}
 
     @property
     def is_starting_up(self) -> bool:

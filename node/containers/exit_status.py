@@ -47,13 +47,14 @@ class LastExit(NamedTuple):
 
     exit_reason: str = ""
     restart_pending: bool = False
+    code: int | None = None
 
 
 class _CachedExit(NamedTuple):
     pid: int
     """The PID of the container's last seen process, or 0 once that process was seen to exit."""
     finished_at: str = ""
-    reason: str = ""
+    last: LastExit = LastExit()
 
 
 class ExitTracker:
@@ -75,37 +76,36 @@ class ExitTracker:
             return self._exit_of_stopped(run, cached)
         if not run.pid:
             return LastExit()
-        if cached is None or cached.pid == run.pid:
-            reason = cached.reason if cached else ""
-        else:
-            reason = cached.reason if not cached.pid else self._describe_missed_exit(run, cached)
-        self._cache[run.container] = _CachedExit(pid=run.pid, reason=reason)
-        return LastExit(exit_reason=reason)
+        last = cached.last if cached else LastExit()
+        if cached and cached.pid not in {0, run.pid}:
+            last = self._describe_missed_exit(run) or last
+        self._cache[run.container] = _CachedExit(pid=run.pid, last=last)
+        return last
 
     def _exit_of_stopped(self, run: ProcessInfo, cached: _CachedExit | None) -> LastExit:
         if run.exit_code == 0:
-            reason = describe_exit({}, 0)
-            self._cache[run.container] = _CachedExit(pid=0, reason=reason)
-            return LastExit(exit_reason=reason)
+            last = LastExit(describe_exit({}, 0), code=0)
+            self._cache[run.container] = _CachedExit(pid=0, last=last)
+            return last
         inspected = self._api.inspect(run.container)
         if not inspected:
             return LastExit()
         finished_at = str(inspected["State"].get("FinishedAt", ""))
         if cached is None or cached.finished_at != finished_at:
-            reason = self._describe(run.container, inspected, run.exit_code)
-            cached = _CachedExit(pid=0, finished_at=finished_at, reason=reason)
+            last = self._describe(run.container, inspected, run.exit_code)
+            cached = _CachedExit(pid=0, finished_at=finished_at, last=last)
             self._cache[run.container] = cached
-        return LastExit(exit_reason=cached.reason, restart_pending=_is_restart_pending(inspected))
+        return cached.last._replace(restart_pending=_is_restart_pending(inspected))
 
-    def _describe_missed_exit(self, run: ProcessInfo, cached: _CachedExit) -> str:
+    def _describe_missed_exit(self, run: ProcessInfo) -> LastExit | None:
         """Describe a container exit that happened between two polls, if Podman recorded it."""
         try:
             code = self._last_code(run)
             if code is None:
-                return cached.reason
+                return None
             return self._describe(run.container, self._api.inspect(run.container), code)
         except EdgeError:
-            return cached.reason  # a missing description must not fail the observation
+            return None  # a missing description must not fail the observation
 
     def _last_code(self, run: ProcessInfo) -> int | None:
         filters = {"container": [run.container], "event": ["died"]}
@@ -118,13 +118,13 @@ class ExitTracker:
         except (LookupError, TypeError, ValueError, *decoding.DECODE_ERRORS):
             return None
 
-    def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:
+    def _describe(self, container: str, inspected: dict[str, Any], code: int) -> LastExit:
         if not may_be_podman_init_failure(inspected, code):
-            return describe_exit(inspected, code)
+            return LastExit(describe_exit(inspected, code), code=code)
         query = {"stdout": "true", "stderr": "true", "tail": str(LOG_TAIL_LINES)}
         reply = self._api.read_container(container, "logs", **query)
         log = reply.body if reply else b""
-        return describe_exit(inspected, code, log.decode("utf-8", "replace"))
+        return LastExit(describe_exit(inspected, code, log.decode("utf-8", "replace")), code=code)
 
 
 def _is_restart_pending(inspected: dict[str, Any]) -> bool:

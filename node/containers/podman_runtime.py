@@ -467,6 +467,7 @@ class PodmanRuntime:
             attempt=container_spec.job_attempt_from_labels(labels),
             restart_pending=last.restart_pending,
             exit_reason=last.exit_reason,
+            last_exit_code=last.code,
             ports=veth.decode_ports_label(ports) if address else tuple(_ports(entry.ports or ())),
             address=address,
             has_device_shell=secret_mounts.HOST_SHELL_MOUNTED_LABEL in labels,

@@ -169,6 +169,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """Whether Podman's restart policy is about to restart the container."""
     exit_reason: str = ""
     """Why the container last exited, as a message for users, or "" if unknown."""
+    last_exit_code: int | None = None
+    """The code of that exit. Unlike `exit_code`, it is kept when Podman restarts the container."""
     ports: tuple[Port, ...] = ()
     address: str = ""
     """The container's IP address on its veth pair, or "" if it is on a Podman network."""

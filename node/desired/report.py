@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from edge import __version__, secret_files, secret_rotation
+from edge import __version__, conditions, secret_files, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
@@ -29,6 +29,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device = agent.device
     features = (
+        conditions.FEATURE,
         secret_files.SECRET_FILES_FEATURE,
         secret_rotation.FEATURE,
         IMAGE_VOLUMES_FEATURE,

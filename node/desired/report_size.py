@@ -6,7 +6,7 @@ Replicas, volumes and replicated data are never left out, because the hub would 
 import msgspec
 from msgspec.structs import replace
 
-from edge.documents import Report
+from edge.documents import Report, schemas
 from edge.documents.voices import REPORTED_DOCUMENTS_MAX, REPORTED_PROBLEMS_MAX
 from edge.envelope import PAYLOAD_MAX
 from edge.model import DeviceProblem, Held
@@ -23,13 +23,12 @@ INCOMPLETE_REPORT = DeviceProblem(
 
 
 def fit_report(report: Report) -> Report:
-    """Return the report unchanged if it fits; else shorten its texts, then its document list."""
-    if _fits(report):
-        return report
-    report = _with_short_texts(report)
-    if _fits(report):
-        return report
-    return _with_fewer_documents(report)
+    """Return a report that fits, giving up long texts, then conditions, then listed documents."""
+    for shorten in (_with_short_texts, schemas.without_informational_fields, _with_fewer_documents):
+        if _fits(report):
+            break
+        report = shorten(report)
+    return report
 
 
 def _fits(report: Report) -> bool:

@@ -61,6 +61,8 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
     failed_at: float = 0.0
     problem: str = ""
     """The message of the last failure. It is cleared after the container has run stably."""
+    exit_code: int | None = None
+    """The exit code, if the last failure was an exit."""
     retry_after: float = 0.0
     """The minimum delay in seconds that a registry requested."""
     failed_actions: int = 0
@@ -156,7 +158,9 @@ def record_failure(
 ) -> RestartRecord:
     """Return the restart history, updated with a failed container action such as a start."""
     record = replace(record, failed_actions=record.failed_actions + 1, retry_after=retry_after)
-    return replace(record, failures=record.failures + 1, failed_at=now, problem=problem)
+    return replace(
+        record, failures=record.failures + 1, failed_at=now, problem=problem, exit_code=None
+    )
 
 
 def _observe_running(
@@ -171,6 +175,7 @@ def _observe_running(
             restarts=record.restarts + (1 if record.process_key else 0),
             restarts_before_reset=record.restarts if was_stable else record.restarts_before_reset,
             problem=reason or record.problem,
+            exit_code=container.last_exit_code if reason else record.exit_code,
             process_key=container.process_key,
             since=now,
             gone_at=None,
@@ -179,11 +184,11 @@ def _observe_running(
         )
     record = replace(record, is_started=False)
     if unhealthy and not record.is_counted:
-        return _count_failure(record, unhealthy, now)
+        return _count_failure(replace(record, problem=unhealthy, exit_code=None), now)
     has_failed = bool(record.failures or record.problem)
     if not unhealthy and has_failed and now - record.since >= BACKOFF_RESET_AFTER:
         record = replace(record, restarts_before_reset=record.restarts)
-        return replace(record, failures=0, problem="", is_counted=False)
+        return replace(record, failures=0, problem="", exit_code=None, is_counted=False)
     return record
 
 
@@ -195,7 +200,7 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
     if now < gone_at + _grace_period(container):
         has_run = bool(record.process_key or record.is_started)
         is_known = has_run and not container.is_running_without_process
-        return replace(record, problem=exit_reason(container)) if is_known else record
+        return _record_exit(record, container) if is_known else record
     if record.is_started:
         restarts = record.restarts + (1 if record.process_key else 0)
         record = replace(record, restarts=restarts, process_key=container.process_key)
@@ -203,7 +208,12 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
     elif not record.process_key:
         # Never seen running: the device rebooted, or the daemon just started.
         return replace(record, is_counted=True)
-    return _count_failure(record, exit_reason(container), now)
+    return _count_failure(_record_exit(record, container), now)
+
+
+def _record_exit(record: RestartRecord, container: Container) -> RestartRecord:
+    code = None if container.is_running_without_process else container.exit_code
+    return replace(record, problem=exit_reason(container), exit_code=code)
 
 
 def _grace_period(container: Container) -> float:
@@ -212,7 +222,7 @@ def _grace_period(container: Container) -> float:
     return PODMAN_RESTART_GRACE if container.restart_pending else 0.0
 
 
-def _count_failure(record: RestartRecord, problem: str, now: float) -> RestartRecord:
+def _count_failure(record: RestartRecord, now: float) -> RestartRecord:
     was_stable = now - record.since >= BACKOFF_RESET_AFTER
     count = 1 if was_stable else record.failures + 1
-    return replace(record, failures=count, failed_at=now, problem=problem, is_counted=True)
+    return replace(record, failures=count, failed_at=now, is_counted=True)

@@ -22,7 +22,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.model import Port, ReplicaState
+from edge.model import Condition, Port, ReplicaState
 from node.containers import container_spec
 from node.containers.actions import (
     Action,
@@ -140,6 +140,7 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
     actions: Actions = ()
     is_healthy: bool = False
     reason: str = ""
+    conditions: tuple[Condition, ...] = ()
     wake_at: float | None = None
     """The monotonic time at which to reconcile again even without an event."""
     needs_image: bool = False

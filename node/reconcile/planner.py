@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import disk_space
+from edge import conditions, disk_space
 from edge.disk_space import FreeSpace
 from edge.model import ReplicaStatus
 from edge.names import Slot
@@ -220,7 +220,8 @@ class _Planner:
             self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
         advice = self.observed.recreation_advice.get(current.id) if current else None
         if advice and step.state == "backing-off":
-            step = replace(step, reason=f"{step.reason}; {advice}")
+            recreate = conditions.advise(f"edgectl restart {replica.slot} --recreate")
+            step = replace(step, reason=f"{step.reason}; {advice}", conditions=(recreate,))
         return step, record
 
     def readiness(self, steps: Mapping[str, ReplicaStep]) -> Readiness:
@@ -315,7 +316,11 @@ class _Planner:
             ended=job.ended if job else 0,
             job=job.status if job else None,
             old_running=not (job or step.is_healthy) and self._is_old_container_running(replica),
+            conditions=step.conditions,
         )
+        if record.exit_code is not None:
+            exited = conditions.create(conditions.EXIT, str(record.exit_code))
+            status = conditions.add(status, exited)
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
 

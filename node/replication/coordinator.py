@@ -267,8 +267,16 @@ class DataCoordinator(Struct, kw_only=True):
         notes = {slot: each.note for each in self.statuses() for slot in each.slots}
         unverified = (each for each in self.records.values() if each.history.marks.is_unverified)
         suspect = {slot for each in unverified for slot in each.unit.slots}
+        recoveries = {
+            slot: recovery
+            for name, inputs in self.inputs.items()
+            if not inputs.is_detached and (recovery := self.machines[name].decision.recovery)
+            for slot in inputs.unit.slots
+        }
         return tuple(
-            reporting.annotate_replica(e, notes.get(e.slot, ""), is_unverified=e.slot in suspect)
+            reporting.annotate_replica(
+                e, notes.get(e.slot, ""), recoveries.get(e.slot), is_unverified=e.slot in suspect
+            )
             for e in statuses
         )
 

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from edge.model import Failover
+from edge.conditions import Promotion
+from edge.model import Condition, Failover
 from edge.model.replication import MoveState, Replicate
 from node.replication.models import Unit
 from node.replication.notices import DataHold, Notice, NoticeDetails
@@ -160,10 +161,10 @@ class UnitInput(Struct, frozen=True, kw_only=True):
         volume = next(present, names[0] if names else "VOLUME")
         return f"{self.unit.deployment}/{volume}@{self.name(self.me)}"
 
-    def promote_command(self, node: str = "") -> str:
-        """Return the command that promotes the data of a named neighbour, or of this device."""
+    def promotion(self, node: str = "", option: str = "") -> Promotion:
+        """Return the promotion of the data on a named neighbour, or on this device."""
         volume, _, own = self.volume_name.partition("@")
-        return f"edgectl volumes promote {volume}@{node or own}"
+        return Promotion(volume, node or own, option)
 
     def cause(self, reason: str) -> Cause:
         """Return a new cause for setting volumes aside."""
@@ -210,6 +211,8 @@ class UnitDecision(Struct, frozen=True, kw_only=True):
     """Started unless the unit has an order in progress."""
     wait: str = ""
     """Why the replicas may not start, or ""."""
+    recovery: Condition | None = None
+    """The promotion that would end the wait, if only an operator can end it."""
     stop: str = ""
     """Why they must stop, or ""."""
     is_waiting: bool = False

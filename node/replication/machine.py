@@ -120,7 +120,10 @@ class UnitMachine(Struct, kw_only=True):
         if isinstance(result, RecordChange) or result.order is None or not self.problem:
             return result
         text = f"cannot prepare its volumes: {self.problem}"
-        result = replace(result, stop=text) if result.stop else replace(result, wait=text)
+        if result.stop:
+            result = replace(result, stop=text)
+        else:
+            result = replace(result, wait=text, recovery=None)
         return result if inputs.now >= self._retry_at else replace(result, order=None)
 
     def successor(self) -> "UnitMachine":
@@ -147,7 +150,7 @@ class UnitMachine(Struct, kw_only=True):
         if request and request.is_due and is_source and is_disk_unchanged:
             problem = f"{inputs.name(inputs.me)}: {CANNOT_SAVE}"
             self.unsaved_failure = MoveFailure(request.number, request.target, problem)
-            self.decision = UnitDecision(wait=self.decision.wait)
+            self.decision = UnitDecision(wait=self.decision.wait, recovery=self.decision.recovery)
             if isinstance(state, PrimaryRules):
                 state.move = None
         if not isinstance(state, PrimaryRules):

@@ -169,7 +169,7 @@ def _require_idle(machine: UnitMachine, inputs: UnitInput) -> None:
 
 def _intact_copy_advice(inputs: UnitInput, own: Snapshot | None) -> str:
     name = waiting.better_copy(inputs, own)
-    return name and f"{name} has an intact copy: run `{inputs.promote_command(name)}`"
+    return name and f"{name} has an intact copy: run `{inputs.promotion(name).command}`"
 
 
 def _refusal(inputs: UnitInput, reason: str) -> ConfigError:

@@ -2,7 +2,8 @@
 
 from msgspec.structs import replace
 
-from edge.model import ReplicaStatus
+from edge import conditions
+from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus
 from node.replication import notices
 from node.replication.inputs import UnitInput
@@ -138,11 +139,16 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
     return replace(status, problem="; ".join(filter(None, problems))[:MAX_PROBLEM_CHARS])
 
 
-def annotate_replica(status: ReplicaStatus, note: str, *, is_unverified: bool) -> ReplicaStatus:
+def annotate_replica(
+    status: ReplicaStatus, note: str, recovery: Condition | None, *, is_unverified: bool
+) -> ReplicaStatus:
     """Add a note on its data to a replica's status, or a hint if it has failed since a boot."""
     if is_unverified and status.state == "backing-off":
         hint = "if the last boot damaged its files, look for a restore point in `edgectl volumes`"
-        return replace(status, reason=f"{status.reason[:MAX_PROBLEM_CHARS]}; {hint}")
+        status = replace(status, reason=f"{status.reason[:MAX_PROBLEM_CHARS]}; {hint}")
+        return conditions.add(status, conditions.advise("edgectl volumes"))
+    if recovery and status.state == "waiting":
+        status = conditions.add(status, recovery)
     return replace(status, reason=status.reason or note)
 
 

@@ -216,8 +216,10 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         device = outdated.newer_device(inputs, history)
         if not (device and self.copy and inputs.settings) or original.lost_at is None:
             return decision
-        reason = waiting.describe_outdated(inputs, device, is_proven=bool(history.newer_on))
-        return replace(decision, wait=reason, hold="outdated", newer_on=device)
+        held = waiting.wait_while_outdated(inputs, device, is_proven=bool(history.newer_on))
+        return replace(
+            decision, wait=held.wait, recovery=held.recovery, hold="outdated", newer_on=device
+        )
 
 
 def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordChange | UnitDecision:

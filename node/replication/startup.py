@@ -51,12 +51,12 @@ def find_hold(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
     history = record.history
     is_assigned = inputs.local.is_assigned
     if history.vanished:
-        reason = _describe_vanished(inputs, history.vanished)
-        return UnitDecision(wait=reason, hold="vanished", is_waiting=is_assigned)
+        decision = _wait_for_vanished(inputs, history.vanished)
+        return replace(decision, hold="vanished", is_waiting=is_assigned)
     if device := outdated.newer_device(inputs, history):
         is_restored = history.newer_generation == record.lineage.generation
-        return UnitDecision(
-            wait=waiting.describe_outdated(inputs, device, is_proven=bool(history.newer_on)),
+        return replace(
+            waiting.wait_while_outdated(inputs, device, is_proven=bool(history.newer_on)),
             hold="restored" if is_restored else "outdated",
             newer_on=device,
             is_waiting=is_assigned,
@@ -96,9 +96,10 @@ def _after_boot(marks: Marks, boot: int) -> Marks:
     return replace(marks, boot=boot, boot_series=series, is_unverified=True)
 
 
-def _describe_vanished(inputs: UnitInput, volumes: tuple[str, ...]) -> str:
+def _wait_for_vanished(inputs: UnitInput, volumes: tuple[str, ...]) -> UnitDecision:
     problem = f"all files of volume {join_truncated(volumes)} vanished while the device was off"
     if name := waiting.better_copy(inputs, None):
-        return f"{problem}; to start from the copy on {name}: {inputs.promote_command(name)}"
-    remedy = f"bring a standby online, or to start without them: {inputs.promote_command()} --empty"
-    return f"{problem}; {remedy}"
+        remedy = f"to start from the copy on {name}"
+        return waiting.wait_for_promotion(problem, remedy, inputs.promotion(name))
+    remedy = "bring a standby online, or to start without them"
+    return waiting.wait_for_promotion(problem, remedy, inputs.promotion(option="--empty"))

@@ -1,8 +1,10 @@
 """What a device without the original knows about it, and why its replicas wait."""
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import units
+from edge.conditions import Promotion
 from edge.model.replication import Replicate
 from node.replication.inputs import UnitDecision, UnitInput
 from node.replication.models import Snapshot
@@ -73,8 +75,8 @@ def wait_for_data(
         return UnitDecision(wait="discarding the copy of a cancelled move", is_timed=True)
     is_kept = primary and (primary.notice.is_running or primary.notice.has_failed)
     can_follow = is_assigned and not inputs.is_part
-    return UnitDecision(
-        wait=_describe_wait(inputs, original, copy, lag),
+    return replace(
+        _wait_for_original(inputs, original, copy, lag),
         is_waiting=is_assigned,
         hand_to=primary.device if primary and is_kept and can_follow else "",
         is_timed=is_assigned or original.lost_at is not None,
@@ -89,49 +91,57 @@ def starts_empty(inputs: UnitInput) -> bool:
     return primary.device in inputs.leaving_data
 
 
-def describe_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> str:
+def wait_for_promotion(summary: str, remedy: str, promotion: Promotion) -> UnitDecision:
+    """Wait for an operator. A hub of Tutti 0.3.0 parses the text, so its form must not change."""
+    text = f"{summary}; {remedy}: {promotion.command}"
+    return UnitDecision(wait=text, recovery=promotion.to_condition(summary))
+
+
+def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> UnitDecision:
     """Return why the data here does not start, given the device that has newer data."""
-    name = inputs.name(device)
     notice = inputs.notice_of(device)
     if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
-        remedy = f"to start from it: {inputs.promote_command(best)}"
-        return f"the data here is older than the copy on {best}; {remedy}"
+        summary = f"the data here is older than the copy on {best}"
+        return wait_for_promotion(summary, "to start from it", inputs.promotion(best))
     fact = "has newer data" if is_proven else "took over later, and may have newer data"
-    remedy = f"to start from the older data here without its writes: {inputs.promote_command()}"
-    return f"{name} {fact}; {'' if notice else 'bring it back, or '}{remedy}"
+    remedy = "to start from the older data here without its writes"
+    if not notice:
+        remedy = f"bring it back, or {remedy}"
+    return wait_for_promotion(f"{inputs.name(device)} {fact}", remedy, inputs.promotion())
 
 
-def _describe_wait(
+def _wait_for_original(
     inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None, lag: float
-) -> str:
+) -> UnitDecision:
     holder = inputs.name(original.holder) or "the device with its data"
     if original.lost_at is None:
-        return f"waiting for its data from {holder}"
-    promote = inputs.promote_command()
+        return UnitDecision(wait=f"waiting for its data from {holder}")
+    lost = f"{holder} is lost"
     if better := better_copy(inputs, copy):
         remedy = f"to start from the copy on {better}, without the writes since its last sync"
-        return f"{holder} is lost; {remedy}: {inputs.promote_command(better)}"
+        return wait_for_promotion(lost, remedy, inputs.promotion(better))
     if copy is None:
-        return _describe_wait_without_copy(inputs, holder)
+        return _wait_without_copy(inputs, lost)
+    promotion = inputs.promotion()
     if missing := copy.missing_volumes(inputs.unit):
         state = f"lacks volume {missing[0]}, which would start empty"
     elif copy.is_damaged:
         state = DAMAGED
-        promote = f"{promote} --allow-damaged"
+        promotion = inputs.promotion(option="--allow-damaged")
     elif lag == float("inf"):
         state = "is of unknown age"
     else:
         state = f"lacks at most {units.format_duration(round(lag))}"
-    return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+    return wait_for_promotion(f"{lost}, and the copy here {state}", "to start from it", promotion)
 
 
-def _describe_wait_without_copy(inputs: UnitInput, holder: str) -> str:
-    promote = inputs.promote_command()
+def _wait_without_copy(inputs: UnitInput, lost: str) -> UnitDecision:
     for peer in sorted(inputs.peers, key=lambda each: each.notice.is_damaged):
         if peer.notice.role == "copy" or peer.notice.hold in {"outdated", "restored"}:
-            command = inputs.promote_command(inputs.name(peer.device))
-            return f"{holder} is lost; to start from an older copy: {command}"
+            promotion = inputs.promotion(inputs.name(peer.device))
+            return wait_for_promotion(lost, "to start from an older copy", promotion)
     if inputs.local.has_volumes:
-        return f"{holder} is lost; to start from the volumes here, which may be older: {promote}"
-    versions = "`edgectl volumes` lists any older versions"
-    return f"no reachable device has its data ({versions}); to start without it: {promote} --empty"
+        remedy = "to start from the volumes here, which may be older"
+        return wait_for_promotion(lost, remedy, inputs.promotion())
+    summary = "no reachable device has its data (`edgectl volumes` lists any older versions)"
+    return wait_for_promotion(summary, "to start without it", inputs.promotion(option="--empty"))

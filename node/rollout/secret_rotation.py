@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import conditions
 from edge import secret_rotation as rules
 from edge.documents import Deployment
 from edge.model import ReplicaStatus
@@ -133,7 +134,7 @@ class SecretRotation(Struct, kw_only=True):
         return min((each.check_at for each in self._timers.values()), default=math.inf)
 
     def annotate(self, status: ReplicaStatus, newest: SecretVersions) -> ReplicaStatus:
-        """Return a replica's status with its rotation state in the reason.
+        """Return a replica's status with its rotation state.
 
         It compares with ``newest``, so a report never lists a new value as stored while the replica
         seems to be done with it.
@@ -142,19 +143,15 @@ class SecretRotation(Struct, kw_only=True):
         if pin is None:
             return status
         if outdated := _changed_names(pin.in_use, newest):
-            text = f"still has the old value of {outdated}"
-            return replace(status, reason=rules.format_reason("waiting", text, status.reason))
+            text = f"still has the old value of {', '.join(outdated)}"
+            return _with_state(status, "waiting", text, status.reason)
         if not pin.target:
             return status
-        names = _changed_names(pin.versions, pin.target) or "a secret"
+        changed = _changed_names(pin.versions, pin.target)
+        subject = f"with the new value of {', '.join(changed) or 'a secret'}"
         if pin.problem:
-            reason = rules.format_reason(
-                "failed", f"{rules.FAILED_SECRETS_PREFIX}{names}: {pin.problem}"
-            )
-        else:
-            text = f"checking health with the new value of {names}"
-            reason = rules.format_reason("baking", text, status.reason)
-        return replace(status, reason=reason)
+            return _with_state(status, "failed", f"{subject}: {pin.problem}", secrets=changed)
+        return _with_state(status, "baking", f"checking health {subject}", status.reason)
 
     def _is_testing(self, slot: str) -> bool:
         return slot in self.pins and bool(self.pins[slot].target)
@@ -221,6 +218,13 @@ class SecretRotation(Struct, kw_only=True):
         )
 
 
-def _changed_names(old: SecretVersions, new: SecretVersions) -> str:
-    """Return the secrets whose version differs, as text for users; "" if there are none."""
-    return ", ".join(name for name in sorted(old) if new.get(name, old[name]) != old[name])
+def _with_state(
+    status: ReplicaStatus, state: rules.RotationState, *details: str, secrets: Iterable[str] = ()
+) -> ReplicaStatus:
+    condition = conditions.create(conditions.ROTATION, state, secrets=" ".join(secrets))
+    return conditions.add(replace(status, reason=rules.format_reason(state, *details)), condition)
+
+
+def _changed_names(old: SecretVersions, new: SecretVersions) -> list[str]:
+    """Return the secrets whose version differs."""
+    return [name for name in sorted(old) if new.get(name, old[name]) != old[name]]

@@ -5,6 +5,7 @@ Tutti 0.3.0 does not put them into its health snapshot, so its event log stands 
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from edge import legacy_status
 from edge.model import DeviceProblem, Facts
 from edge.services import firewalls
 from edge.upgrades import releases
@@ -15,19 +16,7 @@ LOCAL_KINDS = frozenset({"nftables", "dns", "wireguard", "replication-process", 
 FALLBACK_KINDS = frozenset({"nftables", "firewall"})
 """Faults that put new containers on Podman's network."""
 REPLICATION_TEST = "replication-test"
-_NO_TABLE_WARNING = "DNS for containers is unavailable"
-_KINDS_BY_WARNING = {
-    _NO_TABLE_WARNING: "nftables",
-    "nft -f failed": "nftables",
-    "dnsmasq failed": "dns",
-    "cannot answer containers' DNS queries": "dns",
-    "cannot reach other devices": "wireguard",
-    "cannot forward connections": "wireguard",
-    "wg ": "wireguard",
-    "ip ": "wireguard",
-}
-"""How the network events of Tutti 0.3.0 begin."""
-_PACKAGE_KINDS = frozenset({*_KINDS_BY_WARNING.values(), REPLICATION_TEST})
+_PACKAGE_KINDS = frozenset({"nftables", "dns", "wireguard", REPLICATION_TEST})
 
 
 def current_faults(problems: Iterable[DeviceProblem], facts: Facts) -> dict[str, str]:
@@ -48,8 +37,7 @@ def logged_faults(events: Sequence[Event]) -> dict[str, str]:
     return {
         kind: event.text
         for event in events[first:]
-        for prefix, kind in _KINDS_BY_WARNING.items()
-        if event.subject == "network" and event.text.startswith(prefix)
+        if event.subject == "network" and (kind := legacy_status.network_warning_kind(event.text))
     }
 
 
@@ -77,7 +65,7 @@ def lost_without_baseline(
 
 def _is_startup_warning(event: Event) -> bool:
     """Return whether a daemon emits this event before its ``started``."""
-    return event.subject in {"cdi", "kernel"} or event.text.startswith(_NO_TABLE_WARNING)
+    return event.subject in {"cdi", "kernel"} or legacy_status.is_missing_table_warning(event.text)
 
 
 def _last_index(events: Sequence[Event], kind: str) -> int:

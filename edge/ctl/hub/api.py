@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from edge import decoding, documents, envelope, files
+from edge import decoding, documents, envelope, files, legacy_status
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
@@ -238,7 +238,7 @@ class HubClient:
     ) -> Polled[tuple[ReplicaRow, ...]]:
         """Return replicas and their ETag, None if nothing changed."""
         response, etag = self._long_poll(paths.replicas_path(deployment), Replicas, etag, wait)
-        return (response.replicas if response else None), etag
+        return (legacy_status.translate_replicas(response) if response else None), etag
 
     def list_deployments_if_changed(
         self, etag: str, wait: float
@@ -249,7 +249,9 @@ class HubClient:
 
     def status(self, deployment: str, etag: str = "", wait: float = 0.0) -> Polled[Status]:
         """Return a deployment's status and its ETag, None if nothing changed."""
-        return self._long_poll(f"/v1/deployments/{quote(deployment, safe='')}", Status, etag, wait)
+        path = f"/v1/deployments/{quote(deployment, safe='')}"
+        status, etag = self._long_poll(path, Status, etag, wait)
+        return (legacy_status.translate_status(status) if status else None), etag
 
     def get_rollout_status(
         self, deployment: str, etag: str = "", wait: float = 0.0
@@ -314,11 +316,12 @@ class HubClient:
     def list_alerts_if_changed(self, etag: str, wait: float) -> Polled[Alerts]:
         """Return the alerts and their ETag, None if nothing changed."""
         try:
-            return self._long_poll("/v1/alerts", Alerts, etag, wait)
+            alerts, etag = self._long_poll("/v1/alerts", Alerts, etag, wait)
         except RequestError as error:
             if error.status != HTTP_NOT_FOUND:
                 raise
             raise _too_old("alerts") from error
+        return (legacy_status.translate_alerts(alerts) if alerts else None), etag
 
     def get_upgrade_progress(self, etag: str = "", wait: float = 0.0) -> Polled[UpgradeProgress]:
         """Return the progress of the newest upgrade and its ETag, None if nothing changed."""

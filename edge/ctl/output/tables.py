@@ -10,14 +10,12 @@ from typing import Any
 
 import msgspec
 
-from edge import disk_space, units
+from edge import conditions, disk_space, units
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
-from edge.documents.compatible import RUNS_COPY_REASON
 from edge.events.query import happened_at
 from edge.names import APPROVAL_LABEL
-from edge.services import log_policy
 from edge.text_utils import escape_unprintable, pluralise, replace_unprintable
 
 PS_FIELDS = (
@@ -32,6 +30,8 @@ PS_FIELDS = (
     "address",
     "since",
 )
+DEGRADED_CONDITIONS = frozenset({conditions.LOG_FORWARDING, conditions.COMPATIBLE_COPY})
+"""The conditions for which `ps` shows the reason of a healthy replica."""
 JOB_FIELDS = (*PS_FIELDS, "reason", "job")
 NODE_FIELDS = ("name", "id", "site", "labels", "state", "address", "revisions", "last_seen")
 COLUMN_GAP = "  "
@@ -84,7 +84,7 @@ def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
     """Return a replica's row for `edgectl ps -o json`; some kinds of replica add fields."""
     if row.rotation not in {"", "current"}:
         return pick_fields(row, (*PS_FIELDS, "reason", "rotation"))
-    if row.job is None and log_policy.PROBLEM_PREFIX in row.reason:
+    if row.job is None and conditions.find(row, conditions.LOG_FORWARDING):
         return pick_fields(row, (*PS_FIELDS, "reason"))
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
@@ -211,8 +211,9 @@ def _column(title: str, *texts: str) -> list[str]:
 def _replica_note(row: ReplicaRow) -> str:
     note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
-        is_usual = row.rotation in {"", "current"} and not row.reason.endswith(RUNS_COPY_REASON)
-        note = row.scale if is_usual and log_policy.PROBLEM_PREFIX not in row.reason else row.reason
+        is_rotating = row.rotation not in {"", "current"}
+        is_degraded = any(each.kind in DEGRADED_CONDITIONS for each in row.conditions)
+        note = row.reason if is_rotating or is_degraded else row.scale
     left = f"it left data behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note
     return "; ".join(filter(None, (note, data, left)))

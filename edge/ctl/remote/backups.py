@@ -3,6 +3,7 @@
 import posixpath
 from pathlib import Path
 
+from edge import legacy_status
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -25,7 +26,7 @@ def back_up_volume(fleet: Fleet, name: str, target: Path | None, version: str | 
             else:
                 archive.save(stream, target)
     except CommandExit as error:
-        if not call_client.is_unsupported(error):
+        if not legacy_status.is_unknown_call_error(str(error)):
             raise
         problem = f"cannot back up {volume.title}: edge-node on {node} is too old"
         advice = "upgrade it, or stop the workload and use `edgectl cp --archive`"

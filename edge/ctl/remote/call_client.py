@@ -63,14 +63,6 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     return DeviceStream(channel, transport)
 
 
-def is_unsupported(error: CommandExit) -> bool:
-    """Return whether a call failed because the device is too old to know it.
-
-    Released devices report that only in the message.
-    """
-    return str(error).endswith("this device's edge-node is too old")
-
-
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas to search for a name: those of the named deployment, or else all."""
     return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()

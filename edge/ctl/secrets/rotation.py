@@ -39,7 +39,7 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
 
     @property
     def advice(self) -> str:
-        names = {name for each in self.failed for name in rules.parse_failed_secrets(each.reason)}
+        names = {name for each in self.failed for name in rules.failed_secrets(each)}
         name = names.pop() if len(names) == 1 else f"{self.deployment}/NAME"
         return f"edgectl secret set {name} --from-file FILE, with a working value"
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
@@ -28,8 +29,6 @@ SETTLE_AFTER_CRASH_LOOP_SECONDS = 60.0
 """The limit for a crash loop that began earlier; its device forgets it after this uptime too."""
 DEPENDENCY_GRACE_SECONDS = 30.0
 """How long a service may fail while a dependency that has only started gets ready."""
-EXIT_REASON_PREFIX = "ended with exit code"
-CLEAN_EXIT_REASON = "ended with exit code 0"
 
 
 class _History(Struct, kw_only=True):
@@ -91,12 +90,8 @@ class StabilityTracker(Struct, kw_only=True):
         rows: Mapping[tuple[str, str], ReplicaRow],
         failures: Mapping[tuple[str, str], FailureRow],
     ) -> set[tuple[str, str]]:
-        reasons = {
-            key: row.reason if row.reason.startswith(EXIT_REASON_PREFIX) else failures[key].reason
-            for key, row in rows.items()
-            if self.is_compose and key in failures and not row.is_marked_unhealthy
-        }
-        return {key for key, reason in reasons.items() if reason.startswith(CLEAN_EXIT_REASON)}
+        looping = (key for key in rows if self.is_compose and key in failures)
+        return {key for key in looping if _has_exited_with_zero(rows[key])}
 
     def _review(
         self,
@@ -148,10 +143,14 @@ def failing_replicas_problem(status: Status) -> str:
         for row in status.replicas
         if row.revision == row.wanted == status.version and not (row.healthy or row.job)
         if row.state in {"running", "backing-off"} or (row.slot, row.node) in looping
-        if not row.reason.startswith(CLEAN_EXIT_REASON)
+        if not (row.state in {"starting", "backing-off"} and _has_exited_with_zero(row))
     ]
     problem = f"revision {status.version} of {status.name} is deployed, but not healthy"
     return f"{problem}: {join_truncated(failing)}" if failing else ""
+
+
+def _has_exited_with_zero(row: ReplicaRow) -> bool:
+    return not row.is_marked_unhealthy and bool(conditions.find(row, conditions.EXIT, "0"))
 
 
 def _starts_early(workload: Workload) -> bool:

@@ -39,6 +39,7 @@ def build_neighbour_report(view: MeshView, awaited: Container[str] = ()) -> tupl
             has_hub=each.has_hub,
             beat=to_text(each.heartbeat) if each.heartbeat and not each.has_hub else "",
             path=_detour(each),
+            is_awaited=each.device in awaited,
         )
         for each in sorted(peers, key=lambda each: each.device)
     )

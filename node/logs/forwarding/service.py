@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.model import ReplicaStatus
 from edge.services import log_policy
 from edge.units import MINUTE
@@ -76,7 +77,7 @@ class LogForwarder:
         self._remove_unused_folders()
 
     def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
-        """Add each collector's current problem to the reasons of its replicas."""
+        """Add each collector's current problem to the statuses of its replicas."""
         return tuple(map(self._with_problem, statuses))
 
     def _with_problem(self, status: ReplicaStatus) -> ReplicaStatus:
@@ -85,9 +86,10 @@ class LogForwarder:
         if not texts:
             return status
         more = f" (and {len(texts) - 1} more; see `edgectl events`)" if texts[1:] else ""
-        problem = f"{log_policy.PROBLEM_PREFIX}{texts[0]}{more}"
-        parts = (status.reason[:MAX_OTHER_REASON_CHARS], problem)
-        return replace(status, reason="; ".join(filter(None, parts)))
+        problem = texts[0] + more
+        parts = (status.reason[:MAX_OTHER_REASON_CHARS], log_policy.PROBLEM_PREFIX + problem)
+        condition = conditions.create(conditions.LOG_FORWARDING, "failed", problem=problem)
+        return conditions.add(replace(status, reason="; ".join(filter(None, parts))), condition)
 
     def _sync_for_interval(self) -> SyncResult:
         total = SyncResult()

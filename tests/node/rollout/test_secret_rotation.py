@@ -47,7 +47,7 @@ class Device:
     @property
     def states(self) -> list[str | None]:
         statuses = (self.rotation.annotate(a.status(slot), self.newest) for slot in (A, B))
-        return [rules.parse_state(each.reason) for each in statuses]
+        return [rules.reported_state(each) for each in statuses]
 
 
 def test_next_replica_switches_after_the_bake_time():
