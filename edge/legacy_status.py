@@ -20,6 +20,7 @@ from edge.services import firewalls
 if TYPE_CHECKING:  # devices do not load these
     from edge.api.alerts import Alerts
     from edge.api.deployments import Status
+    from edge.api.hub import Event
     from edge.api.nodes import NodeRow, ReplicaRow, Replicas
 
 RUNTIME_PROBLEM = "runtime"
@@ -90,6 +91,20 @@ def translate_alerts(response: "Alerts") -> "Alerts":
         for row in response.alerts
     )
     return replace(response, alerts=tuple(alerts))
+
+
+def translate_event(event: "Event") -> "Event":
+    """Return an event with the cause or outcome that an older hub stored only in its text."""
+    if event.cause or event.outcome:
+        return event
+    heading = event.text.partition(":")[0]
+    if event.kind == "alert":
+        return replace(event, outcome=heading.rpartition(" ")[2])
+    if event.kind == "refused" and not event.node:
+        return replace(event, cause=heading)
+    if event.subject == "broker" and "speaks MQTT 3.1.1 only" in event.text:
+        return replace(event, cause="no-mqtt5")
+    return event
 
 
 def device_problems(row: "NodeRow") -> tuple[DeviceProblem, ...]:

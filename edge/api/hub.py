@@ -114,6 +114,10 @@ class Token(Struct, frozen=True, kw_only=True):
     expires_in: Annotated[float, doc("seconds")]
 
 
+NO_MQTT5_CAUSE = "no-mqtt5"
+"""The cause of a ``disconnected`` event if the broker does not support MQTT 5."""
+
+
 class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An entry in the fleet's event log; empty fields are omitted."""
 
@@ -137,7 +141,8 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
         str,
         doc(
             "what caused the event: a document with its version, or the kind and "
-            "subject of an earlier event on the same device"
+            "subject of an earlier event on the same device; for the hub's `refused` and "
+            "`disconnected`, a reason code"
         ),
     ] = ""
     operator: Annotated[str, doc("the operator who requested the action")] = ""
@@ -155,7 +160,8 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
         str,
         doc(
             "the run's outcome: `done`, `failed`, `interrupted`, `again` "
-            "(will be retried), `skipped` or `missed`"
+            "(will be retried), `skipped` or `missed`; "
+            "for an alert: `began`, `updated` or `ended`"
         ),
     ] = ""
     attempt: Annotated[Counter, doc("attempt number, from 1")] = 0

@@ -17,7 +17,7 @@ from edge.api.alerts import AlertRow
 from edge.api.blobs import ImageStore
 from edge.api.broker import BrokerCheck
 from edge.api.deployments import RolloutRow
-from edge.api.hub import Event, HubRow, HubStorage
+from edge.api.hub import NO_MQTT5_CAUSE, Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.failover.voter_status import VoterStatus
@@ -188,7 +188,7 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
     events = [e for e in fleet.events if e.subject == "broker" and not e.node]
-    if events and MQTT5_REQUIRED_MESSAGE in events[-1].text:
+    if events and events[-1].cause == NO_MQTT5_CAUSE:
         advice = "edge-hub broker FOLDER --for PRODUCT"
         yield problem_finding("broker", MQTT5_REQUIRED_MESSAGE, advice)
     elif fleet.broker_problem:
@@ -579,7 +579,7 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
         for each in fleet.events
         if each.kind == "refused"
         and not each.node  # a device's own rejections are not in the hub's counters
-        and f"{each.subject}: {each.text.partition(':')[0]}" in counts
+        and f"{each.subject}: {each.cause}" in counts
     ][-1:]
     total = pluralise(sum(counts.values()), "message")
     text = f"{total} rejected since the hub started ({_list_names(counts)})"

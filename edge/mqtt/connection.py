@@ -235,7 +235,12 @@ class MqttConnection:
         debug("mqtt", "disconnected: %s", reason)
         is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT_ERROR_MARKER in reason
         is_takeover = code == SESSION_TAKEN_OVER
-        event = Disconnected(reason=reason, is_refusal=is_refusal, is_takeover=is_takeover)
+        event = Disconnected(
+            reason=reason,
+            is_refusal=is_refusal,
+            is_takeover=is_takeover,
+            lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
+        )
         self.ended.set_result(event)
         self._loop.remove_reader(self._descriptor)
         self._loop.remove_writer(self._descriptor)

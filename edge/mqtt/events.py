@@ -32,6 +32,8 @@ class Disconnected(Struct, frozen=True, kw_only=True):
     is_takeover: bool = False
     """Whether another client connected with the same id: two machines share a key, or
     the hub is evicting this one."""
+    lacks_mqtt5: bool = False
+    """Whether the broker rejected the protocol version."""
 
 
 class MqttMessage(Struct, frozen=True, kw_only=True):

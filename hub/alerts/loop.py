@@ -131,6 +131,7 @@ class AlertEvaluator(Struct, kw_only=True):
             change = "ended" if alert.ended_at else "updated" if alert in updated else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.writer.state)
+            parts["outcome"] = change
             self.writer.emit_event("alert", join_truncated(alert.subjects), text, **parts)
         self.enqueue(tuple(alert.row for alert in changed))
         self.enqueue_updates(tuple(alert.row for alert in updated))

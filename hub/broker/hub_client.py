@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from random import Random
 
 from edge import tls, topics
+from edge.api.hub import NO_MQTT5_CAUSE
 from edge.errors import StoreError
 from edge.mqtt import connection
 from edge.mqtt.client import MqttClient, PreConnectCheck
@@ -143,7 +144,8 @@ class HubMqttClient:
             case Disconnected():
                 self.is_connected = False
                 self.log(f"not connected to the broker: {event.reason}")
-                self.writer.emit_event("disconnected", "broker", event.reason)
+                cause = NO_MQTT5_CAUSE if event.lacks_mqtt5 else ""
+                self.writer.emit_event("disconnected", "broker", event.reason, cause=cause)
 
     def _record_connect(self, builtin: Mosquitto | None) -> None:
         """Record the time since which the hub has received MQTT messages without a gap.

@@ -45,7 +45,8 @@ class WriteBuffer(Struct, kw_only=True):
         kind = refused.kind or "message"
         self.counters[f"{kind}: {refused.reason}"] += 1
         if self.refusals.take(refused.reason, now):
-            self.add_event("refused", kind, f"{refused.reason}: {refused.problem}", now)
+            text = f"{refused.reason}: {refused.problem}"
+            self.add_event("refused", kind, text, now, cause=refused.reason)
 
     def take_batch(self) -> WriteBatch:
         """Return the pending database writes; device reports stay buffered until `mark_written`."""

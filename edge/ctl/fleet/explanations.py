@@ -111,7 +111,8 @@ def explain_device(
     verb = "last ran" if row.state in {"dead", "offline"} else "runs"
     runs = f"{verb} {join_truncated(slots, 10)}" if slots else "has nothing to run"
     state = f"{row.state} ({row.reason})" if row.reason else row.state
-    state = row.reason if row.reason.startswith(row.state) else state
+    if row.state == "dead" and row.reason:  # "dead according to n2"
+        state = row.reason
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
     relevant = [each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS]
     return Explanation(
@@ -195,16 +196,16 @@ def devices_reacting_to_peers(events: Iterable[Event]) -> list[str]:
 
 def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[HistoryEntry, ...]:
     """Convert events to the steps that `edgectl why` shows, without repetitions."""
-    unique: dict[tuple[str, str], HistoryEntry] = {}
+    unique: dict[tuple[str, str], Event] = {}
     for event in events:
         by = event.node if _is_from_device(event) else "hub"
         text = _event_text(event)
         text = f"{event.slot}: {text}" if with_slots and event.slot else text
         unique.pop((by, text), None)
-        unique[by, text] = HistoryEntry(at=happened_at(event), by=by, text=text)
-    steps = tuple(unique.values())
-    if len(steps) > MAX_HISTORY_STEPS:  # actions matter less than their causes
-        steps = tuple(event for event in steps if not event.text.startswith("action"))
+        unique[by, text] = event
+    if len(unique) > MAX_HISTORY_STEPS:  # actions matter less than their causes
+        unique = {key: event for key, event in unique.items() if event.kind != "action"}
+    steps = [HistoryEntry(at=happened_at(e), by=by, text=text) for (by, text), e in unique.items()]
     first = steps[:OLDEST_HISTORY_STEPS_KEPT]
     return (*first, *steps[len(first) :][-(MAX_HISTORY_STEPS - OLDEST_HISTORY_STEPS_KEPT) :])
 
@@ -216,5 +217,5 @@ def _event_text(event: Event) -> str:
     if event.text.startswith(what) or what in SELF_DESCRIBING_EVENT_KINDS:
         what = ""
     text = ": ".join(part for part in (what, event.text) if part)
-    is_named = not event.operator or "signed by" in text
+    is_named = not event.operator or event.kind == "called"
     return text if is_named else f"{text}, signed by {event.operator}"

@@ -311,7 +311,7 @@ class HubClient:
             if not newer:
                 break
             recent = (*recent, *newer)[-RECENT_EVENTS_MAX:]
-        return recent
+        return tuple(map(legacy_status.translate_event, recent))
 
     def list_alerts_if_changed(self, etag: str, wait: float) -> Polled[Alerts]:
         """Return the alerts and their ETag, None if nothing changed."""

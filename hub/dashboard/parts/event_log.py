@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import legacy_status
 from edge.api.hub import Event
 from hub.dashboard.model.badges import Badge
 
@@ -60,7 +61,7 @@ def event_badge(event: Event) -> Badge:
     """Return the status badge of an event."""
     if event.kind == "run" and event.outcome != "done":
         return "warning"
-    if event.kind == "alert" and event.text.partition(":")[0].endswith(" ended"):
+    if event.kind == "alert" and legacy_status.translate_event(event).outcome == "ended":
         return "ok"
     return EVENT_BADGES.get(event.kind, "ok")
 
