@@ -45,6 +45,8 @@ def numbered(shape: type[Struct], floor: int) -> Iterator[tuple[str, int]]:
     fields = structs.fields(shape)
     floor = max([floor, *(whole.get(each.name, 0) for each in fields if each.required)])
     for field in fields:
+        if SchemaFeature(shape, field.name) in schemas.INFORMATIONAL_FIELDS:
+            continue
         name = f"{shape.__name__}.{field.name}"
         number = max(floor, whole.get(field.name, 0))
         parts = dict.fromkeys(words(field.type), number)
@@ -78,6 +80,13 @@ def test_what_is_new_has_a_new_number():
     """Or older programs are sent what they refuse. Write `Annotated[…, Since(N)]`."""
     too_low = {name for name, number in today().items() if number <= FROZEN}
     assert too_low - set(KEPT) == WITHOUT_NUMBER
+
+
+def test_only_reports_have_informational_fields():
+    """Older programs reject an unknown field in any other document."""
+    others = (each for each in documents.SHAPES.values() if each is not documents.Report)
+    shapes = {name.partition(".")[0] for each in others for name, _ in numbered(each, 1)}
+    assert shapes.isdisjoint(each.shape.__name__ for each in schemas.INFORMATIONAL_FIELDS)
 
 
 def test_the_upgrade_document_never_needs_a_newer_schema():

@@ -11,7 +11,6 @@ from edge.ctl import diagnostics
 from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.model import MIB
-from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.services import site_dns
 from tests.support import builders as a
 
@@ -210,9 +209,13 @@ def test_ignores_the_counter_of_dropped_events():
 
 def test_ignores_messages_from_a_revoked_device():
     """It keeps sending until it is switched off."""
-    late = Event(id=2, at=a.NOW, kind="refused", subject="report", text="revoked: n3")
+    late = Event(
+        id=2, at=a.NOW, kind="refused", subject="report", text="revoked: n3", cause="revoked"
+    )
     assert issues(counters={"report: revoked": 9}, events=(late,)) == []
-    first = Event(id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged")
+    first = Event(
+        id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged", cause="unsigned"
+    )
     counters = {"report: revoked": 9, "member: unsigned": 1}
     (result,) = issues(counters=counters, events=(first, late))
     assert (
@@ -248,15 +251,26 @@ def test_reports_a_rejected_registry_login():
 
 def test_does_not_quote_a_rejection_that_the_hub_did_not_count():
     events = (
-        Event(at=a.NOW, kind="refused", subject="member", text="unsigned: unrelated", node="n1"),
-        Event(at=a.NOW, kind="refused", subject="report", text="outdated: unrelated"),
+        Event(
+            at=a.NOW,
+            kind="refused",
+            subject="member",
+            text="unsigned: unrelated",
+            cause="unsigned",
+            node="n1",
+        ),
+        Event(
+            at=a.NOW, kind="refused", subject="report", text="outdated: unrelated", cause="outdated"
+        ),
     )
     (result,) = issues(counters={"member: unsigned": 2}, events=events)
     assert "unrelated" not in result.text
 
 
 def test_quotes_the_last_rejection():
-    event = Event(id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged")
+    event = Event(
+        id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged", cause="unsigned"
+    )
     (result,) = issues(counters={"member: unsigned": 2}, events=(event,))
     assert (
         result.text == "2 messages rejected since the hub started (member: unsigned), "
@@ -306,7 +320,7 @@ def test_includes_hub_alerts_and_maintenance_windows():
 
 def test_reports_a_broker_without_mqtt_5_until_the_hub_connects():
     """Its TLS handshake succeeds, so only the hub notices."""
-    old = Event(at=a.NOW, kind="disconnected", subject="broker", text=MQTT5_REQUIRED_MESSAGE)
+    old = Event(at=a.NOW, kind="disconnected", subject="broker", text="", cause="no-mqtt5")
     new = Event(at=a.NOW, kind="connected", subject="broker", text="publishing")
     for events, level in (((old,), "problem"), ((old, new), "ok")):
         result = diagnostics.run_checks(replace(HEALTHY, events=events))

@@ -6,10 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from edge import conditions, legacy_status
 from node.containers import container_spec, log_config, log_rotation
 from node.containers.log_config import LogLocations
 from node.logs.forwarding import copies, rules, service
 from node.logs.forwarding.mirror import LogMirror, SyncResult
+from tests.support import builders
 from tests.support.replicas import HOST, a_replica
 
 SHIP, OTHER, WEB = "logs/ship", "logs/other", "shop/web"
@@ -217,3 +219,7 @@ def test_each_loss_has_one_event_even_while_copying_fails(logs):
     for _ in range(2):
         forwarder._report(result)  # noqa: SLF001 - `run` would wait for seconds
     assert [" ".join(events).count(each) for each in (WEB, "shop/db", "disk full")] == [1, 1, 1]
+    [status] = forwarder.annotate([builders.status(f"{SHIP}.1")])
+    assert conditions.find_value(status, conditions.LOG_FORWARDING, "problem")
+    older = builders.report(builders.Device("n1"), replicas=(status,))
+    assert status.conditions[0] in legacy_status.translate_report(older).replicas[0].conditions

@@ -123,6 +123,18 @@ def test_processes_that_exit_before_they_are_seen_count_as_restarts():
     assert backoff.podman_restart_deadline(observe(record, ended, 140.0), ended) is None
 
 
+def test_exit_code_is_kept_until_another_failure_or_a_stable_run():
+    record = backoff.update_restart_record(backoff.RestartRecord(), ALIVE, 0)
+    record = backoff.update_restart_record(record, replace(exited(ALIVE), exit_code=0), 1)
+    assert record.exit_code == 0
+    assert backoff.record_failure(record, "cannot start", 2).exit_code is None
+    restarted = replace(ALIVE, pid=ALIVE.pid + 1, exit_reason="crashed", last_exit_code=3)
+    record = backoff.update_restart_record(record, restarted, 2)
+    assert record.exit_code == 3
+    assert backoff.update_restart_record(record, restarted, 3, unhealthy="x").exit_code is None
+    assert backoff.update_restart_record(record, restarted, 100).exit_code is None
+
+
 def test_lost_state_does_not_overwrite_the_exit_reason():
     record = observe(crashes(2), replace(ALIVE, pid=9), 102.0)
     record = observe(record, replace(ALIVE, pid=9, is_alive=False), 102.1)

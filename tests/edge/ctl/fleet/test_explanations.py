@@ -1,5 +1,7 @@
 """The explanations of `edgectl why`."""
 
+import pytest
+
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import explanations
@@ -130,7 +132,8 @@ def test_matches_a_replica_by_any_of_its_names():
     assert not explanations.replica_matches_name(replica(), "n2")
 
 
-def test_a_signer_is_named_once():
-    signed = event(1, "accepted", deployment="web", version=3, operator="ada", text="signed by ada")
+@pytest.mark.parametrize(("kind", "text"), [("accepted", "web 3"), ("called", "signed by ada")])
+def test_a_signer_is_named_once(kind, text):
+    signed = event(1, kind, deployment="web", version=3, operator="ada", text=text)
     (explanation,) = explanations.explain_replicas([replica()], [signed])
     assert explanation.steps[0].text.count("ada") == 1

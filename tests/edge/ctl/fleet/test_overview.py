@@ -149,7 +149,7 @@ def test_aborted_rollout_names_the_devices_that_have_not_rolled_back():
 
 
 def test_resolving_alert_is_not_called_active():
-    (item,) = summarise(alerts=[replace(ALERT, text=f"{ALERT.text} (resolving)")]).alerts
+    (item,) = summarise(alerts=[replace(ALERT, is_resolving=True)]).alerts
     assert item.state == "resolving"
 
 

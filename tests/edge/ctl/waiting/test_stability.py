@@ -1,5 +1,6 @@
 """A deploy succeeds only if its replicas stay up."""
 
+from edge.api.conditions import ConditionRow
 from edge.api.deployments import FailureRow
 from edge.ctl.waiting import stability
 from edge.ctl.waiting.deploy import DeploymentRows, deploy_steps
@@ -12,7 +13,8 @@ from tests.support import builders as a
 def reported(code=1, **changes):
     """Return the status of a replica for which its device reports a crash loop."""
     failure = FailureRow(slot="web/web.1", node="n1", reason=f"ended with exit code {code}")
-    return status(row(**{"restarts": 3, **changes}), failures=(failure,))
+    exited = (ConditionRow("exit", str(code)),)
+    return status(row(**{"restarts": 3, "conditions": exited, **changes}), failures=(failure,))
 
 
 UP = status(row())

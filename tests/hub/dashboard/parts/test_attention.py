@@ -186,7 +186,12 @@ def test_site_notices_have_alerts_and_maintenance() -> None:
 def test_outage_alert_keeps_the_name_and_is_red_until_it_resolves(suffix: str, badge: str) -> None:
     text = f"cold/mqtt has no healthy replica: it exited{suffix}"
     row = AlertRow(
-        id="1", kind="workload-down", text=text, began_at=NOW, subjects=("cold/mqtt at north",)
+        id="1",
+        kind="workload-down",
+        text=text,
+        began_at=NOW,
+        subjects=("cold/mqtt at north",),
+        is_resolving=bool(suffix),
     )
     state = corner_shops.healthy_fleet().state
     taken = snapshot.take_snapshot(state, DashboardExtras(alerts=(row,)), NOW)
