@@ -55,7 +55,7 @@ def test_a_wiped_device_returns_with_new_keys_and_without_its_data(lab):
     lab.lab("wipe", "n2")
     after = devices(lab)["n2"]
     assert (after["state"], after["site"]) == ("ready", "annex")
-    assert after["device"] != before["device"]
+    assert after["id"] != before["id"]
     assert "orders" not in lab.run("n2", "podman volume ls -q")
     wait(lambda: client_reaches(lab, "n2"), "the wiped device to serve the client")
 
