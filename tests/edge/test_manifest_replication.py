@@ -7,7 +7,7 @@ from edge import manifest, revision_diff
 from edge.ctl.apply import export
 from edge.ctl.commands import scale
 from edge.ctl.deploy.fitting import downgrade
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, ManifestError
 from edge.model.replication import Replicate

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import RuntimeFailure
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders

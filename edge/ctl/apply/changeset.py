@@ -18,22 +18,21 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import manifests, submission
+from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading import images
+from edge.ctl.deploy.loading.request import resolve_request
 from edge.ctl.deploy.planning import planner
-from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import outcome
-from edge.ctl.secrets import approval_prompt
 from edge.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
-from edge.manifest import Manifest
 from edge.rollout import windows
 from edge.text_utils import join_truncated, pluralise
 
@@ -103,22 +102,26 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         advice = f'write set = "shops" into its {fleet_file.FLEET_FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
     lookups = [images.ManifestImages(fleet, each) for each in folder.manifests]
-    rows = planner.fetch_deploy_state(
-        fleet, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
-    )
-    rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
-    can_approve = is_yes or is_dry or sys.stdin.isatty()
+    for parsed in folder.manifests:
+        planner.load_state(fleet.snapshot, parsed.name, (e.template for e in parsed.workloads))
+    rows = replace(fleet.snapshot.status(), labels=folder.fleet.labels, voters=folder.fleet.voters)
     requests = [
-        replace(_request(parsed, lookup, rows, folder.fleet.set), is_as_written=is_as_written)
+        resolve_request(parsed, lookup, rows)
         for parsed, lookup in zip(folder.manifests, lookups, strict=True)
     ]
-    rows = manifests.with_constraint_labels(fleet, rows, requests, can_approve=can_approve)
-    nodes = approval_prompt.device_label_updates(fleet, rows, is_yes=is_yes or is_dry)
+    rows, nodes = pipeline.label_devices(fleet, rows, requests, is_yes=is_yes or is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(fleet, rows.voters, rows.nodes, nodes))
     drafts = []
-    for request in requests:
-        draft = manifests.prepare_from_request(fleet, request, rows, is_dry=is_dry, is_yes=is_yes)
-        drafts.append(draft)
+    for resolved in requests:
+        request = replace(
+            resolved,
+            labels=rows.labels,
+            set=folder.fleet.set,
+            is_as_written=is_as_written,
+            is_dry=is_dry,
+            is_yes=is_yes,
+        )
+        drafts.append(pipeline.fit_and_prepare(fleet, request))
     pruned = _pruned(fleet, folder) if is_pruned else ()
     return ChangeSet(
         drafts=tuple(drafts),
@@ -147,14 +150,6 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
         return bool(outdated)
     # A device that receives its assignment too late waits for the next window, without a reason.
     return any(each.reason or windows.is_open(window, fleet.now(), each.node) for each in outdated)
-
-
-def _request(
-    parsed: Manifest, lookup: images.ManifestImages, rows: FleetStatus, set_name: str
-) -> DeployRequest:
-    workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
-    request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
-    return replace(request, uploader=lookup.uploader, image_lookup=lookup)
 
 
 def _pruned(fleet: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:

@@ -15,8 +15,7 @@ from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.build import inputs
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
-from edge.ctl.deploy import manifests
-from edge.ctl.deploy.loading import kubernetes
+from edge.ctl.deploy.loading import kubernetes, manifests, project_folder
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.ctl.output import terminal
@@ -251,7 +250,7 @@ def _fleet(path: Path) -> FleetFile:
 
 
 def _read(file: Path) -> str:
-    return contexts.read_text(file, manifests.MAX_PROJECT_FILE_BYTES, ManifestError)
+    return contexts.read_text(file, project_folder.MAX_PROJECT_FILE_BYTES, ManifestError)
 
 
 def _duplicate_names(parsed: list[Manifest]) -> Iterator[str]:

@@ -15,8 +15,8 @@ from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.workers import Send
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests, submission
-from edge.ctl.deploy.loading import deployed_reading
+from edge.ctl.deploy import pipeline, submission
+from edge.ctl.deploy.loading import deployed_reading, manifests, project_folder
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home.keys import OperatorKey
@@ -77,7 +77,7 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
         return
     with _open(options) as fleet:
         try:
-            draft = manifests.prepare_from_manifest(
+            draft = pipeline.prepare_from_manifest(
                 fleet, parsed, compose, is_yes=options.is_yes, is_temporary=True
             )
             submission.check_schedulable(draft, allow_unplaced=options.allow_unplaced)
@@ -150,7 +150,7 @@ def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOp
     try:
         if options.discovers_files:
             read.update(Path(each).absolute() for each in discovery.OVERRIDE_NAMES)
-            project = manifests.ProjectFolder("", on_read=read.add)
+            project = project_folder.ProjectFolder("", on_read=read.add)
             name, compose, _ = discovery.discover(str(file), compose, project)
             file = Path(name)
         lookup = cache(partial(_fetch_reading, options))

@@ -29,8 +29,9 @@ PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
 PRELOADED_MODULES = (
     *(f"edge.ctl.commands.{name}" for name in PRELOADED_COMMANDS),
     # Modules that a deploy otherwise imports while it waits for the hub.
+    "edge.ctl.deploy.pipeline",
     "edge.ctl.deploy.submission",
-    "edge.ctl.deploy.manifests",
+    "edge.ctl.deploy.loading.manifests",
     "edge.ctl.waiting.watch",
 )
 KEY_AGENT_CHECK_INTERVAL = 60.0

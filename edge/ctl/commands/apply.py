@@ -15,8 +15,8 @@ from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exi
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.loading import deployed_reading, local_folders
-from edge.ctl.deploy.planning import overrides
 from edge.ctl.deploy.previews import data_warnings, evictions
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (

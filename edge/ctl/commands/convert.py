@@ -6,8 +6,7 @@ from pathlib import Path
 import click
 
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests
-from edge.ctl.deploy.loading import default_file
+from edge.ctl.deploy.loading import default_file, manifests
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal, toml
 

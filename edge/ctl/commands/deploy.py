@@ -98,13 +98,15 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         fleet.prefetch_hub_responses(
             *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
         )
-        from edge.ctl.deploy import manifests, submission
+        from edge.ctl.deploy import pipeline, submission
+        from edge.ctl.deploy.loading import deployed_reading, manifests
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
-        draft = manifests.prepare_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
+        parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
+        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_yes=yes)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 

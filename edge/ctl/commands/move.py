@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning import planner, reattach
+from edge.ctl.deploy import reattach, submission
+from edge.ctl.deploy.planning import planner
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.options import (
@@ -58,7 +58,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         matches = targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
         deployment = fleet.snapshot.require_deployment(matches[0].deployment)
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
-        rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
+        rows = planner.load_state(fleet.snapshot, deployment.name, deployment.workloads)
         snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger)
         if target not in snapshot.nodes:
             raise not_found(f"cannot find node {target!r}; see `edgectl get nodes`")

@@ -23,8 +23,8 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError
 
 if TYPE_CHECKING:
-    from edge.ctl.deploy.planning.planner import PreparedDeploy
     from edge.ctl.deploy.previews.plan import DeployPlan
+    from edge.ctl.deploy.previews.prepared import PreparedDeploy
 
 EXIT_CODE_CHANGED = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
@@ -103,11 +103,12 @@ def _plan_drafts(
     Also returns one line of text for each change to a secret or a fleet setting.
     """
     fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
+    from edge.ctl.deploy.loading import deployed_reading
+
+    compose = deployed_reading.with_lookup(fleet, compose)
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
-        from edge.ctl.deploy.loading import deployed_reading
 
-        compose = deployed_reading.with_lookup(fleet, compose)
         manifest_folder = folder.read_manifest_folder(file, compose)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
@@ -119,9 +120,11 @@ def _plan_drafts(
         rows = changeset.fleet_setting_changes(change)
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
-    from edge.ctl.deploy import manifests
+    from edge.ctl.deploy import pipeline
+    from edge.ctl.deploy.loading import manifests
 
-    drafts = (manifests.prepare_from_file(fleet, file, compose, is_dry=True),)
+    parsed = manifests.load_manifest(file, compose)
+    drafts = (pipeline.prepare_from_manifest(fleet, parsed, compose, is_dry=True),)
     return drafts, _secret_changes(drafts)
 
 

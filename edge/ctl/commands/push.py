@@ -7,8 +7,7 @@ import click
 from edge.ctl.apply import fleet_file, folder
 from edge.ctl.build import hub_images
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import manifests
-from edge.ctl.deploy.loading import default_file, deployed_reading, images
+from edge.ctl.deploy.loading import default_file, deployed_reading, images, manifests
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal

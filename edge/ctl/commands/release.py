@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge.ctl.build import hub_images, origins
 from edge.ctl.commands.plan import exit_if_changed
 from edge.ctl.commands.scale import ALLOW_UNPLACED_OPTION, NAME_ARGUMENT
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal

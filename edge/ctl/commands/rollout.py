@@ -11,9 +11,10 @@ import msgspec
 
 from edge import rollout_status, secret_rotation
 from edge.ctl.build import origins
-from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning import overrides, planner, undo
-from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy import pipeline, submission
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
@@ -222,13 +223,13 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
         workloads=workloads,
         together=old.together,
         origins=old.origins,
-        apply_rollout=lambda made, fleet, back: undo.recompute_rollout_waves(
-            msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
+        apply_rollout=lambda made, devices, back: undo.recompute_rollout_waves(
+            msgspec.structs.replace(made, rollout=newest.rollout), devices, back
         ),
         is_forced=number == newest.version,
+        is_yes=is_yes,
     )
-    inputs = planner.fetch_fleet_state(fleet, name, old.workloads)
-    draft = planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
+    draft = pipeline.prepare_deploy(fleet, content)
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
     warnings = (*undo.override_warnings(newest, workloads), *sealed, *draft.plan.warnings)
     plan = msgspec.structs.replace(draft.plan, warnings=warnings)

@@ -14,10 +14,11 @@ from msgspec.structs import replace
 from edge import control_labels, manifest, rollout_status
 from edge.api.deployments import Status
 from edge.ctl.apply import export
-from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning import overrides, planner
-from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.ctl.deploy import pipeline, submission
+from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews import data_warnings
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
@@ -280,16 +281,15 @@ def _prepare(
         origins=changed.origins,
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
         is_forced=changed.version != newest.version,
+        # A dry run seals no secrets. Stopping needs none, so it works without access to them.
+        is_dry=request.is_stop,
+        is_yes=request.is_yes,
     )
     fleet.snapshot.refresh()
-    rows = planner.fetch_fleet_state(fleet, newest.name, workloads)
     if fleet.snapshot.deployments().get(newest.name) != newest:
         problem = f"cannot {request.verb} {request.target}: someone changed it meanwhile"
         raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
-    # A dry run seals no secrets. Stopping needs none, so it works without access to them.
-    return planner.prepare_deploy(
-        fleet, content, rows, is_dry=request.is_stop, is_yes=request.is_yes
-    )
+    return pipeline.prepare_deploy(fleet, content)
 
 
 def _confirm(draft: PreparedDeploy, base: Deployment, request: ScaleRequest) -> None:

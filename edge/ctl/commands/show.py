@@ -12,7 +12,7 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import maintenance
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES

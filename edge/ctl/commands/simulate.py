@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from edge import manifest
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import playback, terminal

@@ -70,7 +70,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     from edge.ctl.apply import folder
     from edge.ctl.build import inputs
     from edge.ctl.compose import diagnostics
-    from edge.ctl.deploy import manifests
+    from edge.ctl.deploy.loading import manifests
 
     if path.is_dir():
         content = folder.read_manifest_folder(path, compose)

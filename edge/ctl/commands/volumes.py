@@ -189,7 +189,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     deleted. This deploys a new revision, and has the exit codes of `edgectl deploy`.
     """
     from edge.ctl.deploy import submission
-    from edge.ctl.deploy.planning.reattach import prepare_volume_reattach
+    from edge.ctl.deploy.reattach import prepare_volume_reattach
     from edge.ctl.rollout import current_revision
     from edge.ctl.waiting import deploy, watch
 

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from edge import units
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning import planner, reattach
-from edge.ctl.deploy.planning.planner import PreparedDeploy
+from edge.ctl.deploy import reattach, submission
+from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output import terminal
@@ -62,7 +62,7 @@ def fetch_volume_revision(
     revisions = current_revision.fetch_running(fleet, newest, fleet.snapshot.replicas(newest.name))
     fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     workloads = [each for revision in revisions for each in revision.workloads]
-    status = planner.fetch_fleet_state(fleet, newest.name, workloads)
+    status = planner.load_state(fleet.snapshot, newest.name, workloads)
     sites = {row.site for row in status.nodes if row.name == node}
     nearby = [row for row in status.replicas if row.site in sites]
     return users.find_revision(revisions, volume, status.nodes, nearby), status

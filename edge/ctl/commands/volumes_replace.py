@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import volumes_promote
 from edge.ctl.commands.volumes_promote import PreparedPromotion
-from edge.ctl.deploy.planning import reattach
+from edge.ctl.deploy import reattach
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import terminal

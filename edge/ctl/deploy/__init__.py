@@ -1,1 +1,1 @@
-"""The steps of `edgectl deploy`: load, plan, confirm, sign, submit and watch."""
+"""Turns a request into a submitted revision; `edge.ctl.deploy.pipeline` runs the steps."""

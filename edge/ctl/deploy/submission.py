@@ -7,9 +7,9 @@ import click
 
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
-from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
 from edge.ctl.deploy.previews.plan import ReplicaChange
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode

@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from edge import control_labels
-from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning import planner, undo, wave_resolution
-from edge.ctl.deploy.planning.planner import DeployRequest
-from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
+from edge.ctl.deploy import pipeline, submission
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.revisions import undo, wave_resolution
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.current_revision import CurrentRevision
@@ -95,11 +95,10 @@ def submit_as_operator(
         is_forced=True,
     )
     fleet.snapshot.refresh()
-    rows = planner.fetch_fleet_state(fleet, newest.name, request.workloads)
     if fleet.snapshot.deployments().get(newest.name) != newest:
         problem = f"cannot sign {newest.name}: someone changed it meanwhile"
         raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
-    draft = planner.prepare_deploy(fleet, request, rows, is_dry=False)
+    draft = pipeline.prepare_deploy(fleet, request)
     submission.check_schedulable(draft, allow_unplaced=not images)
     submission.sign_and_submit_deploy(fleet, draft)
     return draft.deployment

@@ -155,3 +155,10 @@ def _reset_history(ledger: Ledger, child: RevisionDocument) -> Ledger:
 def _chain_error(child: RevisionDocument, why: str) -> TrustError:
     problem = f"cannot trust the parent of {child.name} revision {child.version}: {why}"
     return TrustError("not-of-this-line", problem)
+
+
+def fetch_unverified_revision(fleet: Fleet, name: str, number: int) -> Deployment | None:
+    """Return an old revision for comparisons only, or None if the hub has no authentic one."""
+    rows = [row for row in fleet.hub.revisions(name) if row.version == number]
+    signed = fetch_signed_revisions(fleet, name, rows)
+    return next((each for each, _ in signed if isinstance(each, Deployment)), None)

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from edge import manifest
 from edge.api.nodes import NodeRow
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
-from edge.ctl.deploy import manifests, submission
+from edge.ctl.deploy import pipeline, submission
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
@@ -99,7 +99,7 @@ class Bridge(Struct, kw_only=True):
         text = bridge_jobs.render_manifest(DEPLOYMENT, self.order, image, sites)
         parsed = manifest.parse(text, file="--bridge-image")
         self.fleet.snapshot.refresh()  # building the release takes minutes
-        draft = manifests.prepare_from_manifest(self.fleet, parsed, DEFAULT_COMPOSE_OPTIONS)
+        draft = pipeline.prepare_from_manifest(self.fleet, parsed, DEFAULT_COMPOSE_OPTIONS)
         submission.check_schedulable(draft, allow_unplaced=False)
         submission.sign_and_submit_deploy(self.fleet, draft)
         self.revision = draft.deployment.version

@@ -106,7 +106,7 @@ def test_help_imports_no_command():
 LOADED_DURING_PREFETCH = {"edge.manifest", "edge.placement", "edge.ctl.logs", "edge.ctl.remote"}
 LOADED_AFTER_SUBMIT = {"edge.ctl.waiting.watch", "edge.ctl.output.live"}
 RARELY_NEEDED = {"_strptime", "logging", "subprocess", "typing_extensions"}
-PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.submission")
+PLANNING = ("edge.ctl.deploy.loading.manifests", "edge.ctl.deploy.submission")
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import control_labels
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.documents import Scope
 from edge.model import Hours, Run, Scale
 from edge.rollout import replacement

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents, envelope
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.errors import StoreError, TrustError
 from edge.registry import access
 from edge.registry.access import RegistryAccess

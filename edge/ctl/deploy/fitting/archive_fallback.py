@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from edge import secret_files
 from edge.ctl.compose.service import syntax
 from edge.ctl.deploy.fitting import kept_volumes
-from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.deploy.loading.request import DeployRequest
 from edge.envelope import PAYLOAD_MAX
 from edge.manifest.drafts import LocalFolder
 from edge.model import Volume, Workload

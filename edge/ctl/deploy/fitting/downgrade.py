@@ -106,14 +106,14 @@ STEPS: tuple[Step, ...] = (
 
 
 def downgrade_workloads(
-    workloads: Iterable[Workload],
+    workloads: Iterable[Workload], steps: Sequence[Step] = STEPS
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads as 0.2.0 can read them, and one ``web, db: …`` line for each loss."""
     downgraded = []
     names_by_loss: dict[str, list[str]] = {}
     for original in workloads:
         workload = original
-        for step in STEPS:
+        for step in steps:
             workload, loss = step(workload)
             if loss:
                 names_by_loss.setdefault(loss, []).append(workload.name)

@@ -1,15 +1,31 @@
 """Labels the devices that a stack file names with ``node.hostname``, as ``--on`` does."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
 from edge.ctl.compose.selection import NODE_LABEL
-from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.deploy.fitting import steps
+from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.model import Workload
+
+
+def with_constraint_labels(
+    fleet: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, can_approve: bool
+) -> FleetStatus:
+    """Request a label for each device that a ``node.hostname`` constraint in force names."""
+    proposed = with_host_labels(fleet, rows, requests, can_approve=can_approve)
+    if proposed.labels == rows.labels:
+        return rows
+    workloads: list[Workload] = []
+    for request in requests:
+        labelled = replace(request, labels=proposed.labels)
+        fitted, _ = steps.fit_compose_defaults(labelled, fleet, can_query=False)
+        workloads += fitted.workloads
+    return without_unused_labels(proposed, rows, workloads)
 
 
 def with_host_labels(

@@ -6,32 +6,31 @@ from msgspec.structs import replace
 
 from edge import rollout_status
 from edge.ctl.build import origins
-from edge.ctl.deploy.planning import planner, unverified
-from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
+from edge.ctl.deploy.revisions import unverified
 from edge.ctl.fleet import restricted_keys
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
-from edge.ctl.rollout import current_revision
+from edge.ctl.rollout import current_revision, old_revisions
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 
 
-def with_released_images(fleet: Fleet, request: DeployRequest) -> tuple[DeployRequest, str]:
-    """Return a request that does not undo releases; raise if it names an unusable deploy key.
+def with_released_images(fleet: Fleet, request: DeployRequest) -> tuple[StepResult, str]:
+    """Return a request that does not undo releases.
 
     An unverified release cannot be kept. The second result then explains that, and is otherwise "".
     """
-    _check_deploy_keys(fleet, request)
     rejected = fleet.snapshot.unverified_deployment(request.name)
-    newest = rejected or fleet.ledger.deployments.get(request.name)
+    newest = fleet.snapshot.newest_revision(request.name)
     if newest is None or not newest.origins or request.is_as_written:
-        return request, ""
+        return (request, ()), ""
     if rejected is None:
         with suppress(TrustError):  # it was rolled back to an unverified revision
             running = current_revision.fetch_current(fleet, newest).effective
             return _keep_images(request, running), ""
     running = _fetch_running_unverified(fleet, newest)
-    return request, unverified.released_images_problem(running, request.workloads, request.origins)
+    problem = unverified.released_images_problem(running, request.workloads, request.origins)
+    return (request, ()), problem
 
 
 def _fetch_running_unverified(fleet: Fleet, newest: Deployment) -> Deployment:
@@ -39,37 +38,42 @@ def _fetch_running_unverified(fleet: Fleet, newest: Deployment) -> Deployment:
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name) if newest.fallback else None
     if rollout is None or rollout.phase not in {"going-back", *rollout_status.ROLLED_BACK_PHASES}:
         return newest
-    if running := planner.fetch_unverified_revision(fleet, newest.name, newest.fallback):
+    if running := old_revisions.fetch_unverified_revision(fleet, newest.name, newest.fallback):
         return running
     problem = f"cannot read revision {newest.fallback} of {newest.name}, which may be a release"
     raise TrustError("wrong-version", f"{problem}; --as-written deploys the manifest's images")
 
 
-def _keep_images(request: DeployRequest, running: Deployment) -> DeployRequest:
+def _keep_images(request: DeployRequest, running: Deployment) -> StepResult:
     kept = origins.images_to_keep(running, request.workloads, request.origins)
-    for name, image in kept.items():
-        terminal.print_message(
+    notices = [
+        DeployNotice(
             f"{request.name}/{name}: keeping the released image {origins.describe_image(image)}; "
             "--as-written deploys the manifest's"
         )
+        for name, image in kept.items()
+    ]
     workloads = [replace(e, image=kept.get(e.name, e.image)) for e in request.workloads]
     if lookup := request.image_lookup:
         workloads = [lookup.with_released_defaults(e) if e.name in kept else e for e in workloads]
-    return replace(
+    request = replace(
         request,
         workloads=tuple(workloads),
         origins={**request.origins, **{name: running.origins[name] for name in kept}},
     )
+    return request, notices
 
 
-def _check_deploy_keys(fleet: Fleet, request: DeployRequest) -> None:
+def check_deploy_keys(fleet: Fleet, request: DeployRequest) -> list[DeployNotice]:
+    """Raise if a request names an unusable deploy key; return a warning for each removed one."""
+    warnings = []
     known = restricted_keys.fetch_keys(fleet, "deploy")
     removed = {each.name for each in fleet.ledger.restricted_keys.values() if each.role == "deploy"}
     for workload in request.workloads:
         place = f"cannot deploy {request.name}: workload.{workload.name}.deploy_keys"
         for name in sorted(set(workload.deploy_keys) - known.keys()):
             if name in removed:  # the deploy may be the one that drops a stolen key's image
-                terminal.print_message(f"warning: {workload.name}: deploy key {name} was removed")
+                warnings.append(f"warning: {workload.name}: deploy key {name} was removed")
                 continue
             advice = f"run `edgectl deploy-key add {name}`, or remove the name"
             raise ConfigError(f"{place} names {name}, which is not a deploy key; {advice}")
@@ -77,3 +81,4 @@ def _check_deploy_keys(fleet: Fleet, request: DeployRequest) -> None:
             raise ConfigError(
                 f"{place} needs deploy_key_uploads = true, as the hub stores the image"
             )
+    return [DeployNotice(each) for each in warnings]

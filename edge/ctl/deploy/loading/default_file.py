@@ -43,7 +43,7 @@ def _find(options: ComposeOptions) -> tuple[Path, ComposeOptions]:
     variables = list[str]()
     if chosen != MANIFEST_NAME:
         from edge.ctl.compose import discovery  # manifests do not need it
-        from edge.ctl.deploy.manifests import ProjectFolder
+        from edge.ctl.deploy.loading.project_folder import ProjectFolder
 
         chosen, options, variables = discovery.discover(chosen, options, ProjectFolder(""))
     if not chosen:

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from edge.api.blobs import QUERY_DIGESTS_MAX
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading import images
-from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.previews import image_pulls, site_downloads
 from edge.ctl.deploy.previews.image_pulls import LayerSizes
 from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.errors import EdgeError
 from edge.manifest.builds import LOCAL_PREFIX

@@ -12,7 +12,6 @@ from edge import revision_diff
 from edge.ctl.deploy.previews import log_access
 from edge.ctl.deploy.previews.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
-from edge.errors import EdgeError
 from edge.names import deployment_of
 from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger_host_ports
 from edge.services import explanations, policy
@@ -88,14 +87,6 @@ def connections_lost_by_delete(before: Deployments, name: str) -> tuple[str, ...
     changes = diff_connections(before, after, name)
     lost = tuple(each for each in changes if deployment_of(each.caller) != name)
     return (*format_connections(lost, ""), *log_access.format_changes(before, after, name))
-
-
-def check_address_conflicts(before: Deployments, deployment: Deployment) -> None:
-    """Raise if a new service would get the same address as another one."""
-    known = policy.address_conflicts(before)
-    for conflict in policy.address_conflicts({**before, deployment.name: deployment}):
-        if conflict not in known:
-            raise EdgeError(f"cannot deploy {deployment.name}: {conflict}; rename one service")
 
 
 def _allowed_calls(deployments: Deployments, name: str) -> dict[tuple[str, str], tuple[str, ...]]:

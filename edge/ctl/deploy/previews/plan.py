@@ -15,7 +15,7 @@ import msgspec
 
 from edge import manifest, placement, replicated_data, revision_diff
 from edge.ctl.compose import privileges
-from edge.ctl.deploy.planning import overrides, wave_resolution
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.documents import Deployment
 from edge.model import Workload
@@ -159,14 +159,6 @@ def without_compose_defaults(
         new_weakenings=_grouped_by_text(new, lambda each: _new_weakenings(each, earlier)),
         notes=(*plan.notes, privileges.DEFAULTS_NOTE) if has_defaults else plan.notes,
     )
-
-
-def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
-    """Return whether a new revision would be equivalent to the previous one."""
-    if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
-        return False
-    old, new = ((e.workloads, e.together, e.scope, e.set, e.origins) for e in (before, after))
-    return old == new and (after.temporary or not before.temporary)
 
 
 def _changes(

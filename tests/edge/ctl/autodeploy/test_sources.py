@@ -5,7 +5,7 @@ import pytest
 from edge.ctl.autodeploy import sources, steps
 from edge.ctl.autodeploy.sources import Source
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 
 MANIFEST = 'name = "a"\n[workload.web]\nbuild = "app"\nmounts = { "/www" = "www" }\n'
 FILES = {

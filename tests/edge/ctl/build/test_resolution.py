@@ -7,18 +7,19 @@ import pytest
 from edge import manifest
 from edge.api.nodes import FactsRow, NodeRow
 from edge.ctl.build.resolution import ImageBuilder
+from edge.ctl.output import terminal
 from edge.errors import ManifestError
 from tests.support import builders as a
 
 
 def builder(source, hub_schema, device_schema=11):
     parsed = manifest.parse(f'name = "shop"\n[workload.web]\n{source}')
-    hub = SimpleNamespace(info=lambda: SimpleNamespace(schema=hub_schema))
+    snapshot = SimpleNamespace(hub_info=lambda: SimpleNamespace(schema=hub_schema))
     facts = FactsRow(architecture="amd64", memory=1, cpus=1)
     node = NodeRow(
         name="n1", id="a", site="lab", labels={}, state="ready", facts=facts, schema=device_schema
     )
-    return ImageBuilder(SimpleNamespace(hub=hub), parsed, [node], {})
+    return ImageBuilder(SimpleNamespace(snapshot=snapshot, ui=terminal), parsed, [node], {})
 
 
 def test_an_old_hub_is_refused_before_the_build_starts():

@@ -6,7 +6,7 @@ The devices only send reports, and answer remote calls from a table.
 import pytest
 
 from edge import control_labels
-from edge.ctl.deploy.planning import reattach
+from edge.ctl.deploy import reattach
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.waiting import watch

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 
 MANY = "".join(

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 from tests.support.call_count import count_calls
 

@@ -4,7 +4,7 @@ import pytest
 
 from edge import manifest
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests, project_folder
 from edge.errors import ManifestError
 
 
@@ -116,9 +116,9 @@ def test_a_large_referenced_file_is_read_to_its_end(folder, name, last_line, tex
 @pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
 def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
     """An optional file may be missing, but it is not skipped for its size."""
-    (folder / name).write_text(padded(last_line, manifests.MAX_PROJECT_FILE_BYTES))
+    (folder / name).write_text(padded(last_line, project_folder.MAX_PROJECT_FILE_BYTES))
     (folder / "compose.yaml").write_text(text)
-    with pytest.raises(ManifestError, match=f"{name}.*{manifests.MAX_PROJECT_FILE_BYTES}"):
+    with pytest.raises(ManifestError, match=f"{name}.*{project_folder.MAX_PROJECT_FILE_BYTES}"):
         manifests.load_manifest(folder / "compose.yaml")
 
 

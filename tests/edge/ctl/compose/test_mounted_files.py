@@ -5,9 +5,8 @@ from msgspec.structs import replace
 
 from edge import manifest, revision_diff
 from edge.ctl.apply import export, mounted_files
-from edge.ctl.deploy import manifests
 from edge.ctl.deploy.fitting import downgrade, plaintext
-from edge.ctl.deploy.loading import local_folders
+from edge.ctl.deploy.loading import local_folders, manifests
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.model import Volume

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from edge.ctl.compose import readings
-from edge.ctl.deploy import manifests
 from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 from edge.model import Resources
 from tests.support import builders

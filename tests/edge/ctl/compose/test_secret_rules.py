@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 
 PADDING = "\n" + " " * 300_000

@@ -1,6 +1,6 @@
 """The copy for Tutti 0.2.0 in the revisions that `edgectl` 0.3.0 signed."""
 
-from edge.ctl.deploy.previews.plan import is_revision_unchanged
+from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.documents import compatible, schemas
 from tests.support import builders as a
 from tests.support.compatible import revision_with_copy

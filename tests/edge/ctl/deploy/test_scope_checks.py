@@ -2,7 +2,8 @@
 
 import pytest
 
-from edge.ctl.deploy.planning import planner, port_conflicts
+from edge.ctl.deploy.planning import permissions
+from edge.ctl.deploy.revisions import port_conflicts
 from edge.documents import Scope
 from edge.errors import TrustError
 from tests.support import builders as a
@@ -25,9 +26,9 @@ def contested(other, new):
 def test_a_site_wide_port_needs_a_scope_without_labels():
     """It opens on every device of the site."""
     cafe = publishing("cafe", "x")
-    planner.check_network_permissions(cafe, SITE)
+    permissions.check_network_permissions(cafe, SITE)
     with pytest.raises(TrustError, match=r"workload\.web\.publish"):
-        planner.check_network_permissions(cafe, LABELLED)
+        permissions.check_network_permissions(cafe, LABELLED)
 
 
 def test_only_the_same_port_at_the_same_site_clashes():
@@ -43,7 +44,7 @@ def test_a_scoped_operator_cannot_take_the_port_of_another_scope():
     """Within a scope it is allowed, or `apply --prune` could not rename anything."""
     cafe = publishing("cafe", "x", sites=("home",))
     foreign = contested(publishing("front"), cafe)
-    planner.check_site_ports(cafe, Scope(), foreign)
-    planner.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
+    permissions.check_site_ports(cafe, Scope(), foreign)
+    permissions.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
     with pytest.raises(TrustError, match="front/web"):
-        planner.check_site_ports(cafe, SITE, foreign)
+        permissions.check_site_ports(cafe, SITE, foreign)

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from edge.ctl.deploy import submission
-from edge.ctl.deploy.planning.planner import PreparedDeploy
 from edge.ctl.deploy.previews.plan import NetworkPolicyChange
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 from tests.support.compose_files import converted, parse
 

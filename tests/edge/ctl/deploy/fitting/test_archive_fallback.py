@@ -6,8 +6,9 @@ import tarfile
 
 import pytest
 
-from edge.ctl.deploy import manifests
 from edge.ctl.deploy.fitting import archive_fallback, downgrade, kept_volumes
+from edge.ctl.deploy.loading import manifests
+from edge.ctl.deploy.loading.request import build_request
 from edge.model import Volume
 from edge.rollout import replacement
 
@@ -65,7 +66,7 @@ def test_only_an_edit_of_a_read_only_folder_replaces_the_container(load, tmp_pat
 @pytest.mark.parametrize("mount", MOUNTS)
 def test_older_machines_get_an_empty_volume(load, tmp_path, mount):
     parsed = load(mount, key=KEY)
-    request = manifests.build_request(parsed, (web(parsed),), {})
+    request = build_request(parsed, (web(parsed),), {})
     request = archive_fallback.without_archives(request, "n1 is too old")
     (copy,), losses = downgrade.downgrade_workloads([web(parsed)])
     for workload in (*request.workloads, copy):
@@ -78,7 +79,7 @@ def test_older_machines_get_an_empty_volume(load, tmp_path, mount):
 
 def test_a_volume_that_replaced_a_large_folder_stays(load):
     parsed = load(MOUNTS[0])
-    request = manifests.build_request(parsed, (web(parsed),), {})
+    request = build_request(parsed, (web(parsed),), {})
     before = archive_fallback.without_archives(request, "n1 is too old").workloads
     workloads, warnings = kept_volumes.keep_volumes(request.workloads, before)
     assert (workloads, len(warnings)) == (before, 1)

@@ -3,8 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy import manifests
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting import downgrade, old_machines
+from edge.ctl.deploy.loading import manifests
+from edge.ctl.deploy.loading.request import build_request
 from edge.documents import schemas
 from edge.errors import ConfigError
 from tests.support import builders as a
@@ -67,19 +68,19 @@ def request_for(folder, settings=""):
     file = folder / "compose.yaml"
     file.write_text(f"services:\n  db: {{image: db}}\n  web: {{image: web, {settings}}}\n")
     parsed = manifests.load_manifest(file)
-    return manifests.build_request(parsed, tuple(e.template for e in parsed.workloads), {})
+    return build_request(parsed, tuple(e.template for e in parsed.workloads), {})
 
 
-def test_a_forced_downgrade_is_readable_by_the_old_release_and_warns(tmp_path, capsys):
+def test_a_forced_downgrade_is_readable_by_the_old_release_and_warns(tmp_path):
     request = request_for(tmp_path)
     assert all(schemas.required_schema(each)[0] == NEW for each in request.workloads)
-    workloads = manifests.downgrade_on_request(request).workloads
-    assert [schemas.required_schema(each)[0] <= OLD for each in workloads] == [True, True]
-    assert "EDGE_COMPATIBLE_WITH" in capsys.readouterr().err
+    request, notices = old_machines.downgrade_on_request(request)
+    assert [schemas.required_schema(each)[0] <= OLD for each in request.workloads] == [True, True]
+    assert "EDGE_COMPATIBLE_WITH" in notices[0].text
 
 
 def test_a_forced_downgrade_refuses_what_it_cannot_convert(tmp_path):
     with pytest.raises(ConfigError, match="network_from"):
-        manifests.downgrade_on_request(request_for(tmp_path, "network_mode: 'service:db'"))
+        old_machines.downgrade_on_request(request_for(tmp_path, "network_mode: 'service:db'"))
     with pytest.raises(ConfigError, match="cannot read"):
-        manifests.downgrade_on_request(replace(request_for(tmp_path), is_compose=False))
+        old_machines.downgrade_on_request(replace(request_for(tmp_path), is_compose=False))

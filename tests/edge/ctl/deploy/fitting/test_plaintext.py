@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy import manifests
 from edge.ctl.deploy.fitting import plaintext
 from edge.ctl.deploy.fitting.plaintext import SecretSupport
+from edge.ctl.deploy.loading import manifests
+from edge.ctl.deploy.loading.request import build_request
 from edge.names import NodeName, Slot
 from edge.placement import Held
 from tests.support import builders as a
@@ -33,7 +34,7 @@ def read(tmp_path):
         written = manifests.load_manifest(tmp_path / "compose.yaml")
         image = a.workload("web").image
         workloads = (replace(each.template, image=image) for each in written.workloads)
-        return manifests.build_request(written, tuple(workloads), {})
+        return build_request(written, tuple(workloads), {})
 
     return content
 

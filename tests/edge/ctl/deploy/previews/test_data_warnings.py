@@ -3,7 +3,7 @@
 import pytest
 
 from edge import manifest, placement
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading.request import build_request
 from edge.ctl.deploy.previews import data_warnings, plan
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.rollout import drain_status
@@ -40,7 +40,7 @@ def test_a_writable_volume_needs_an_explicit_failover(line, count):
     text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
     written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
     workloads = manifest.resolve(written, {"r.example/db": builders.image()})
-    implicit = manifests.build_request(written, workloads, {}).default_failover
+    implicit = build_request(written, workloads, {}).default_failover
     assert len(warnings(*workloads, default_failover=implicit)) == count
 
 

@@ -5,6 +5,7 @@ import pytest
 
 from edge.ctl.deploy.previews import network_policy, plan_text
 from edge.ctl.deploy.previews.plan import make_deploy_plan
+from edge.ctl.deploy.revisions import port_conflicts
 from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import Placement
@@ -114,9 +115,9 @@ def test_rejects_a_new_service_address_conflict():
     first = fleet(a={"w804": {"serves": SQL}})
     both = fleet(a={"w804": {"serves": SQL}, "w9016": {"serves": SQL}})
     with pytest.raises(EdgeError, match=r"a/w804 and a/w9016 have the same address"):
-        network_policy.check_address_conflicts(first, both["a"])
-    network_policy.check_address_conflicts(both, msgspec.structs.replace(both["a"], version=2))
-    network_policy.check_address_conflicts(both, first["a"])
+        port_conflicts.check_address_conflicts(first, both["a"])
+    port_conflicts.check_address_conflicts(both, msgspec.structs.replace(both["a"], version=2))
+    port_conflicts.check_address_conflicts(both, first["a"])
 
 
 def test_lists_the_calls_that_a_deletion_breaks():

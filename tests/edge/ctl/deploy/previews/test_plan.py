@@ -3,7 +3,8 @@
 import msgspec
 import pytest
 
-from edge.ctl.deploy.previews.plan import is_revision_unchanged, make_deploy_plan
+from edge.ctl.deploy.previews.plan import make_deploy_plan
+from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.model import (
     Busy,
     Health,

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy.planning import overrides
 from edge.ctl.deploy.previews import data_warnings, plan, replication_plan
 from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover import prediction
 from edge.ctl.secrets import recipients
 from edge.model import Volume

@@ -9,8 +9,10 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from edge import control_labels, placement
-from edge.ctl.deploy.planning import planner
-from edge.ctl.deploy.planning.planner import DeployRequest, PreparedDeploy
+from edge.api.nodes import ReplicaRow
+from edge.ctl.deploy import pipeline
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output import terminal
@@ -33,8 +35,8 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
     fleet.snapshot.documents(
         *DEVICE_DOCUMENT_PREFIXES
     )  # listing volumes did not fetch their labels
-    deployment = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective
-    rows = planner.fetch_fleet_state(fleet, name, deployment.workloads)
+    deployment = current_revision.fetch_current(fleet, fleet.snapshot.deployments()[name]).effective
+    rows = fleet.snapshot.status()
     problem = f"cannot reattach {volume.name}"
     users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
     if any(data_moves.replication_settings(deployment, each) for each in users):
@@ -54,11 +56,10 @@ def prepare_reassignment(
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
     """
-    newest = fleet.ledger.deployments[deployment_of(slot)]
+    newest = fleet.snapshot.deployments()[deployment_of(slot)]
     progress = current_revision.fetch_current(fleet, newest)
     current = progress.effective
     if progress.is_rolled_back:
-        planner.fetch_fleet_state(fleet, current.name, current.workloads)  # for its secrets
         basis = f"the new revision is based on revision {current.version}"
         terminal.print_message(f"revision {newest.version} was rolled back, so {basis}")
     elif not progress.is_done:
@@ -71,8 +72,8 @@ def prepare_reassignment(
         return control_labels.with_replica_move_request(workload, slot, node, revision)
 
     slots = [row.slot for row in rows.replicas if row.deployment == current.name]
-    rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
-    draft = _prepare_revision(fleet, rows, current, add_request)
+    arriving = _arriving_rows(rows, slots if current.together else [slot], node)
+    draft = _prepare_revision(fleet, arriving, current, add_request)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(Slot(slot)) != node:
         state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
@@ -87,7 +88,7 @@ def prepare_data_move(
 
     ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
     """
-    current = fleet.ledger.deployments[deployment_of(unit[0])]
+    current = fleet.snapshot.deployments()[deployment_of(unit[0])]
     problem = f"cannot move {unit[0]} to {node}"
     _require_no_rollout(rows, current_revision.fetch_current(fleet, current), problem)
     terms = {row.slot: row.term for row in rows.replicas if row.wanted}
@@ -98,8 +99,8 @@ def prepare_data_move(
                 workload = control_labels.with_move_request(workload, slot, node, terms[slot])
         return workload
 
-    rows = _with_secret_recipient(rows, unit, node)
-    draft = _prepare_revision(fleet, rows, current, add_requests)
+    arriving = _arriving_rows(rows, unit, node)
+    draft = _prepare_revision(fleet, arriving, current, add_requests)
     for secret, denied in sorted(draft.secret_changes.denied.items()):
         if node in denied:
             state = f"{node} cannot receive secret {secret}: {denied[node]}"
@@ -123,15 +124,13 @@ def _require_no_rollout(rows: FleetStatus, progress: CurrentRevision, problem: s
     raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}")
 
 
-def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -> FleetStatus:
-    """List replicas on ``node`` too, unassigned, so that their secrets are encrypted for it."""
-    arriving = (replace(row, node=node, wanted=0) for row in rows.replicas if row.slot in slots)
-    return replace(rows, replicas=(*rows.replicas, *arriving))
+def _arriving_rows(rows: FleetStatus, slots: Sequence[str], node: str) -> tuple[ReplicaRow, ...]:
+    return tuple(replace(row, node=node, wanted=0) for row in rows.replicas if row.slot in slots)
 
 
 def _prepare_revision(
     fleet: Fleet,
-    rows: FleetStatus,
+    arriving: tuple[ReplicaRow, ...],
     current: Deployment,
     add_request: Callable[[Workload], Workload],
 ) -> PreparedDeploy:
@@ -144,9 +143,10 @@ def _prepare_revision(
         origins=current.origins,
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
+        arriving=arriving,
         is_forced=True,  # a device retries a failed move only for a newer revision
     )
-    return planner.prepare_deploy(fleet, request, rows, is_dry=False)
+    return pipeline.prepare_deploy(fleet, request)
 
 
 def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy.planning import overrides
+from edge.ctl.deploy.revisions import overrides
 from edge.documents import Control, Deployment
 from edge.errors import ManifestError
 from edge.manifest import Manifest, WaveDraft

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 
 

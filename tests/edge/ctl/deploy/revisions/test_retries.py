@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow, Status
 from edge.ctl.apply import changeset
-from edge.ctl.deploy.planning import planner, retries
-from edge.ctl.deploy.planning.planner import DeployRequest
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.planning import next_revision
+from edge.ctl.deploy.revisions import retries
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import rollout_text
 from edge.ctl.waiting.deploy import DeploymentRows, deploy_steps
@@ -56,13 +57,13 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
     fleet.local_operator = SimpleNamespace(scope=Scope())
     fleet.requested_scope = None
     fleet.snapshot = SimpleNamespace(
-        rejected={}, unverified_deployment=lambda _: None, newest_revision=lambda _: WEB
+        deployments=dict, unverified_deployment=lambda _: None, newest_revision=lambda _: WEB
     )
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
     rows = FleetStatus(nodes=(), replicas=(replace(REPLICA, revision=2, state=state),))
-    chosen, has_failed = planner._revision_to_deploy(  # noqa: SLF001
+    chosen, has_failed = next_revision.revision_to_deploy(
         fleet, request, replace(WEB, version=3), rows, ()
     )
     assert (chosen.version, has_failed) == expected
@@ -75,14 +76,14 @@ def choose(before, after, rollout):
         local_operator=SimpleNamespace(scope=Scope()),
         requested_scope=None,
         snapshot=SimpleNamespace(
-            rejected={}, unverified_deployment=lambda _: None, newest_revision=lambda _: before
+            deployments=dict, unverified_deployment=lambda _: None, newest_revision=lambda _: before
         ),
     )
     request = DeployRequest(
         name="web", workloads=after.workloads, apply_rollout=lambda e, *_: e, can_retry=True
     )
     rows = FleetStatus(nodes=(), replicas=())
-    return planner._revision_to_deploy(fleet, request, after, rows, ())[0]  # noqa: SLF001
+    return next_revision.revision_to_deploy(fleet, request, after, rows, ())[0]
 
 
 @pytest.mark.parametrize(("host", "revision"), [("n1", 2), ("n2", 3)])

@@ -1,4 +1,4 @@
-"""Host port conflicts: between blue and green replicas, and across a site.
+"""Conflicts of host ports, between blue and green or across a site, and of service addresses.
 
 A workload that the new revision does not change keeps one container for both revisions,
 so it causes no conflict.
@@ -9,10 +9,12 @@ from itertools import product
 from typing import NamedTuple
 
 from edge.documents import Deployment
+from edge.errors import EdgeError
 from edge.model import Port, Workload
 from edge.names import SLOT
 from edge.placement import ports
 from edge.rollout import replacement
+from edge.services import policy
 
 
 class BlueGreenConflict(NamedTuple):
@@ -87,3 +89,11 @@ def _message(port: Port, other_port: Port, holder: str, version: int) -> str:
         f"cannot run beside revision {version} on host port {ports.format_port(port)}: "
         f'{held}, and serves until promotion; use another host port, or strategy = "canary"'
     )
+
+
+def check_address_conflicts(before: Mapping[str, Deployment], deployment: Deployment) -> None:
+    """Raise if a new service would get the same address as another one."""
+    known = policy.address_conflicts(before)
+    for conflict in policy.address_conflicts({**before, deployment.name: deployment}):
+        if conflict not in known:
+            raise EdgeError(f"cannot deploy {deployment.name}: {conflict}; rename one service")

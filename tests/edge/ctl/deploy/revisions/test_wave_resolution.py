@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from edge import manifest
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy.planning import wave_resolution
-from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions import wave_resolution
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.errors import ManifestError
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from edge import control_labels, secret_files
 from edge.api.deployments import Revision
-from edge.ctl.deploy.planning import overrides
-from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions import overrides
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.model import Workload

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents
-from edge.ctl.deploy.planning import unverified
+from edge.ctl.deploy.revisions import unverified
 from edge.documents import ImageOrigin
 from tests.support import builders as a
 from tests.support.deploy_keys import API, WEB, image

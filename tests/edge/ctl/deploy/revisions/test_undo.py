@@ -3,8 +3,8 @@
 import pytest
 
 from edge.api.deployments import Revision
-from edge.ctl.deploy.planning import overrides, undo
-from edge.ctl.deploy.planning.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions import overrides, undo
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.manifest.drafts import UNRESOLVED_IMAGE
 from edge.model import Workload

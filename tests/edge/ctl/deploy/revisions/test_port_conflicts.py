@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from edge.ctl.deploy.planning import port_conflicts
+from edge.ctl.deploy.revisions import port_conflicts
 from tests.support import builders as a
 from tests.support.deploy_plans import next_version, version
 

@@ -1,0 +1,154 @@
+"""The steps that fit a request to the fleet; `STEPS` has their order.
+
+A step reads the fleet's snapshot and the operator's identity, and returns the changed request with
+notices. It neither prints nor signs.
+"""
+
+from collections.abc import Callable
+from functools import cache, partial
+
+from msgspec.structs import replace
+
+from edge.ctl.compose import readings
+from edge.ctl.deploy.fitting import (
+    compose_fitting,
+    empty_volumes,
+    kept_volumes,
+    old_machines,
+    swarm_fitting,
+)
+from edge.ctl.deploy.loading import deployed_reading, images
+from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
+from edge.ctl.deploy.revisions import unverified
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.secrets import eligibility, handover
+from edge.errors import TrustError
+from edge.names import workload_of
+from edge.secret_files import SECRET_FILES_FEATURE
+
+
+def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Keep the images that deploy keys have released since the manifest's images last changed."""
+    rejected = fleet.snapshot.unverified_deployment(request.name)
+    if not (request.origins or (rejected and rejected.origins)):
+        return request, ()
+    from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
+
+    removed_keys = released_images.check_deploy_keys(fleet, request)
+    (request, kept), problem = released_images.with_released_images(fleet, request)
+    return request, (*removed_keys, *kept, *_refuse_unless_dry(request, problem))
+
+
+def check_unverified_scope(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Refuse to take the deployment's scope from an unverified revision."""
+    rejected = fleet.snapshot.unverified_deployment(request.name)
+    if not rejected or fleet.requested_scope is not None or fleet.local_operator.scope.name:
+        return request, ()
+    scope = fleet.deployment_permission_scope(request.name)
+    return request, _refuse_unless_dry(request, unverified.scope_problem(rejected, scope))
+
+
+def _refuse_unless_dry(request: DeployRequest, problem: str) -> list[DeployNotice]:
+    """Raise for a problem; a dry run warns instead, so that the user can review the changes."""
+    if problem and not request.is_dry:
+        raise TrustError("not-authorised", f"cannot deploy {request.name}: {problem}")
+    return [DeployNotice(problem, "plan-warning")] if problem else []
+
+
+def fit_compose_defaults(
+    request: DeployRequest, fleet: Fleet, *, can_query: bool = True
+) -> StepResult:
+    """Drop the defaults of a Compose file that the fleet cannot meet.
+
+    With ``can_query``, devices may be asked whether a volume is empty.
+    """
+    if not request.is_compose:
+        return request, ()
+    rows = request.expected_status(fleet.snapshot)
+    known = fleet.snapshot.deployments()
+    before = known.get(request.name)
+    views = device_rows.scheduler_views(rows.nodes, fleet.ledger)
+    devices: dict[str, set[str]] = {}
+    for slot, node in device_rows.devices_by_replica(rows.replicas, request.name).items():
+        devices.setdefault(workload_of(slot), set()).add(node)
+    state = compose_fitting.FleetState(
+        nodes=device_rows.with_extra_labels(views, rows.labels),
+        scope=handover.scope_limits(fleet),
+        before={each.name: each for each in before.workloads} if before else {},
+        image_volumes=images.volumes_by_workload(
+            fleet, request.workloads, request.declared_volumes
+        ),
+        devices=devices,
+        site_ports=swarm_fitting.site_ports(e for e in known.values() if e is not before),
+    )
+    can_query = can_query and (not request.is_dry or fleet.is_key_unlocked)
+    is_empty = cache(partial(empty_volumes.is_empty_everywhere, fleet, rows, request.name))
+    workloads, kept = kept_volumes.keep_volumes(
+        request.workloads, state.before.values(), is_empty if can_query else None
+    )
+    workloads, dropped = swarm_fitting.fit_placements(
+        workloads, request.swarm, state, is_together=request.together
+    )
+    workloads, warnings = compose_fitting.fit_workloads(workloads, state)
+    notices = [DeployNotice(each, "plan-warning") for each in (*kept, *dropped, *warnings)]
+    return replace(request, workloads=workloads), notices
+
+
+def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Send auto-detected secrets as plain text where encryption is impossible."""
+    if not request.optional_secrets:
+        return request, ()
+    from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
+
+    rows = request.expected_status(fleet.snapshot)
+    before = fleet.snapshot.deployments().get(request.name)
+    scope = handover.target_scope_name(fleet, request.name)
+    # The plan of a first deploy assumes approval, as it does for all other secrets.
+    can_approve = request.is_yes or fleet.ui.is_interactive() or (request.is_dry and before is None)
+    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
+    approved = {
+        name
+        for name, device in devices.members.items()
+        if devices.denial_reason(device, scope) is None
+        and (can_approve or not devices.needs_approval(device, scope))
+    }
+    targets = plaintext.SecretSupport(
+        nodes=devices.placement.nodes,
+        current=devices.placement.current,
+        outdated=frozenset(r.name for r in rows.nodes if SECRET_FILES_FEATURE not in r.features),
+        unapproved=frozenset(row.name for row in rows.nodes) - approved,
+    )
+    sealed = plaintext.DeployContent(
+        name=request.name,
+        workloads=request.workloads,
+        together=request.together,
+        given=request.given,
+        optional_secrets=request.optional_secrets,
+        local_folders=request.local_folders,
+    )
+    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
+    request = replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
+    return request, [DeployNotice(each) for each in warnings]
+
+
+def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Mark a Compose deployment, so that the next deploy reads its file in the same way."""
+    if not request.is_compose:
+        return request, ()
+    reading = request.reading or deployed_reading.newest_reading(fleet, request.name)
+    notes = () if request.reading else readings.format_notes(reading, request.reading_differences)
+    workloads = readings.with_reading(request.workloads, reading)
+    return replace(request, workloads=workloads), [DeployNotice(e, "plan-note") for e in notes]
+
+
+STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
+    old_machines.drop_temporary_mark,
+    keep_released_images,  # later steps depend on the images
+    check_unverified_scope,
+    fit_compose_defaults,  # settles the placement, and so the devices that later steps consider
+    old_machines.drop_large_folders,  # the downgrade cannot convert them
+    old_machines.downgrade_workloads,
+    fall_back_to_plaintext,  # for the secrets that the downgrade has left
+    record_reading,  # the mark depends on the final workloads
+)

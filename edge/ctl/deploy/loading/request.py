@@ -1,0 +1,155 @@
+"""The request that passes through the steps of a deploy."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import manifest
+from edge.api.nodes import ReplicaRow
+from edge.ctl.build import origins
+from edge.ctl.deploy.loading import images
+from edge.ctl.deploy.revisions import wave_resolution
+from edge.ctl.deploy.revisions.port_conflicts import BlueGreenConflict
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
+from edge.documents import Deployment, ImageOrigin
+from edge.errors import EdgeError
+from edge.manifest import Manifest
+from edge.manifest.drafts import LocalFolder
+from edge.manifest.swarm import SwarmPlacement
+from edge.model import Workload
+
+if TYPE_CHECKING:
+    from edge.ctl.build.upload import ImageUploader
+
+RolloutResolver = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
+"""A function that adds rollout waves and a rollback target to a revision.
+
+Its arguments are the revision, the devices that will run it and the revision to roll back to.
+"""
+
+
+class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """What the user wants to deploy: workloads with resolved images, and options."""
+
+    name: str
+    workloads: tuple[Workload, ...]
+    apply_rollout: RolloutResolver
+    together: bool = False
+    """Whether all workloads are co-located on one device."""
+    set: str = ""
+    """The `set` name of the folder that owns the deployment; "" keeps the current owner."""
+    given: Mapping[str, bytes] = {}
+    """Secret name → value, for the secrets that a Compose file supplies."""
+    declared_volumes: images.VolumePathsByName = {}
+    """Image ID → `VOLUME` paths, for the images that were looked up."""
+    uploader: "ImageUploader | None" = None
+    """Provides the manifest's images that the hub must store."""
+    optional_secrets: frozenset[str] = frozenset()
+    """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
+    local_folders: Mapping[str, LocalFolder] = {}
+    """Volume name → the local folder that it is meant to start with."""
+    project_folder: str = ""
+    """The folder of the manifest, to which the sources of mounts are relative."""
+    is_temporary: bool = False
+    """Whether the revision comes from `deploy --watch`."""
+    is_compose: bool = False
+    """Whether the request comes from a Compose file, which assumes a single machine."""
+    swarm: Mapping[str, SwarmPlacement] = {}
+    """Workload name → its placement settings that come from a Swarm stack file."""
+    reading: str = ""
+    """The release whose behaviour a Compose file chooses; "" keeps that of the deployment."""
+    reading_differences: tuple[str, ...] = ()
+    """What Tutti 0.2.0 does differently with the Compose file."""
+    default_failover: frozenset[str] = frozenset()
+    """Workloads whose manifest does not set `failover`."""
+    origins: Mapping[str, ImageOrigin] = {}
+    """Workload name → the manifest's image, for the workloads with deploy keys."""
+    image_lookup: images.ManifestImages | None = None
+    """The lookup that resolved the manifest's images, which can also read released ones."""
+    is_as_written: bool = False
+    """Whether the manifest's images replace released ones."""
+    is_forced: bool = False
+    """Whether to sign a new revision even if the newest one is identical."""
+    can_retry: bool = False
+    """Whether to sign a new revision if an identical one failed for some replicas.
+
+    It is off for `edgectl apply`, which would sign a revision each time that a timer runs it.
+    """
+    port_conflict_error: Callable[[BlueGreenConflict], EdgeError] = lambda c: EdgeError(c.problem)
+    """Builds the error for a host port conflict between blue and green replicas."""
+    is_dry: bool = False
+    """Whether the deploy is only previewed, which never prompts or decrypts."""
+    is_yes: bool = False
+    """Whether new devices are approved without a question."""
+    labels: Mapping[str, Mapping[str, str]] = {}
+    """Device name → the labels that the same command adds."""
+    voters: Mapping[str, tuple[str, ...]] = {}
+    """Site → the names of the voters that the same command sets."""
+    arriving: tuple[ReplicaRow, ...] = ()
+    """Unassigned rows for the replicas that move, so that their new device gets their secrets."""
+
+    def expected_status(self, snapshot: Snapshot) -> FleetStatus:
+        """Return the fleet's status with the changes that accompany this request."""
+        return FleetStatus(
+            nodes=snapshot.nodes(),
+            replicas=snapshot.replicas() + self.arriving,
+            labels=self.labels,
+            voters=self.voters,
+        )
+
+
+class DeployNotice(msgspec.Struct, frozen=True):
+    """Something that the user should know about a step's change to a request."""
+
+    text: str
+    kind: Literal["message", "plan-warning", "plan-note"] = "message"
+    """A message is a complete line for stderr. The other kinds become part of the plan."""
+
+
+StepResult = tuple[DeployRequest, Sequence[DeployNotice]]
+
+
+def build_request(
+    parsed: Manifest,
+    workloads: tuple[Workload, ...],
+    declared_volumes: images.VolumePathsByName,
+) -> DeployRequest:
+    """Return the deploy request for a manifest whose images are resolved."""
+    return DeployRequest(
+        name=parsed.name,
+        workloads=workloads,
+        declared_volumes=declared_volumes,
+        apply_rollout=lambda deployment, devices, fallback: wave_resolution.with_rollout_settings(
+            deployment, parsed, devices, fallback
+        ),
+        port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
+        together=parsed.together,
+        default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
+        origins=origins.manifest_origins(parsed, workloads),
+        given=parsed.given,
+        optional_secrets=parsed.optional_secrets,
+        local_folders=parsed.local_folders,
+        project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder
+        swarm=parsed.swarm,
+        reading=parsed.reading,
+        reading_differences=parsed.reading_differences,
+        is_compose=parsed.section != "workload",
+    )
+
+
+def resolve_request(
+    parsed: Manifest, lookup: images.ManifestImages, rows: FleetStatus
+) -> DeployRequest:
+    """Return the request for a manifest, with its images resolved or built for the devices."""
+    workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
+    return replace(
+        build_request(parsed, workloads, lookup.declared_volumes),
+        uploader=lookup.uploader,
+        image_lookup=lookup,
+        labels=rows.labels,
+        voters=rows.voters,
+    )

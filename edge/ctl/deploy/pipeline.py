@@ -1,0 +1,87 @@
+"""Runs the steps of a deploy in order: loading, fitting, planning and previews.
+
+A manifest takes all of them. A command that changes a deployed revision, such as `scale` or
+`rollout undo`, starts at `prepare_deploy`. `edge.ctl.deploy.submission` signs the result.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
+from edge.ctl.deploy.fitting import host_labels, steps
+from edge.ctl.deploy.loading.images import ManifestImages
+from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
+from edge.ctl.deploy.planning import planner, secret_changes
+from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus
+from edge.ctl.secrets import approval_prompt
+from edge.documents import Node
+from edge.manifest import Manifest
+
+
+def prepare_from_manifest(  # noqa: PLR0913 - three are flags
+    fleet: Fleet,
+    parsed: Manifest,
+    options: ComposeOptions,
+    *,
+    is_dry: bool = False,
+    is_yes: bool = False,
+    is_temporary: bool = False,
+) -> PreparedDeploy:
+    """Resolve a manifest's images and preview the deploy; hub and registries answer in parallel."""
+    lookup = ManifestImages(fleet, parsed)
+    rows = planner.load_state(fleet.snapshot, parsed.name, (e.template for e in parsed.workloads))
+    if options.node:
+        rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
+    request = resolve_request(parsed, lookup, rows)
+    rows, approvals = label_devices(fleet, rows, [request], is_yes=is_yes or is_dry)
+    request = replace(
+        request,
+        labels=rows.labels,
+        can_retry=True,
+        is_as_written=options.is_as_written or is_temporary,
+        is_temporary=is_temporary,
+        is_dry=is_dry,
+        is_yes=is_yes,
+    )
+    draft = fit_and_prepare(fleet, request)
+    draft.secret_changes.documents[:0] = approvals
+    return draft
+
+
+def label_devices(
+    fleet: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, is_yes: bool
+) -> tuple[FleetStatus, tuple[Node, ...]]:
+    """Return the status with all labels that the requests need, and the documents that set them."""
+    can_approve = is_yes or fleet.ui.is_interactive()
+    rows = host_labels.with_constraint_labels(fleet, rows, requests, can_approve=can_approve)
+    return rows, approval_prompt.device_label_updates(fleet, rows, is_yes=is_yes)
+
+
+def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
+    """Fit a manifest's request to the fleet, and return the unsigned deploy with its preview."""
+    notices: list[DeployNotice] = []
+    for step in steps.STEPS:
+        request, new_notices = step(request, fleet)
+        notices += new_notices
+    for notice in notices:
+        if notice.kind == "message":  # now, because it may explain a question or an error
+            fleet.ui.print_message(notice.text)
+    draft = prepare_deploy(fleet, request)
+    if not request.is_dry:  # a plan has the same text as a warning
+        seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
+    changed = secret_changes.changed_secrets(fleet, request)
+    if changed is None:
+        problem = f"{request.name}: cannot check for changed secrets while your key is locked"
+        fleet.ui.print_message(f"warning: {problem}; run `edgectl key unlock` first")
+    draft = replace(draft, changed_secrets=changed or ())
+    plan = manifest_warnings.add_manifest_warnings(fleet, request, draft, notices)
+    return replace(draft, plan=plan)
+
+
+def prepare_deploy(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
+    """Return the next revision, unsigned, with a preview of its effects."""
+    return builder.build_preview(fleet, request, planner.plan_revision(fleet, request))

@@ -1,0 +1,131 @@
+"""Builds the next revision, and decides whether it has to be signed."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edge import documents, rollout_status
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.planning import permissions
+from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
+from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
+from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.fleet import rejections
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
+from edge.ctl.rollout import old_revisions
+from edge.ctl.secrets import handover
+from edge.documents import Control, Deployment
+from edge.envelope import PAYLOAD_MAX
+from edge.errors import ConfigError, TrustError
+from edge.rollout import strategies
+from edge.trust import authority, grants, release_rules
+
+
+def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
+    """Return the next revision of the deployment, unsigned."""
+    stream = f"deployment/{request.name}"
+    head = fleet.ledger.head(stream)
+    before = fleet.snapshot.deployments().get(request.name)
+    releasable = {each.name for each in request.workloads if each.deploy_keys}
+    deployment = Deployment(
+        fleet=fleet.context.fleet,
+        name=request.name,
+        version=fleet.store.next_document_version(stream),
+        issued_at=fleet.now(),
+        workloads=request.workloads,
+        parent=head.digest if head else "",
+        scope=handover.target_scope_name(fleet, request.name),
+        together=request.together,
+        origins={name: each for name, each in request.origins.items() if name in releasable},
+        temporary=request.is_temporary,
+        set=request.set or (before.set if before else ""),
+    )
+    if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
+        problem = f"cannot sign {request.name}: it has {size} bytes with its files"
+        raise ConfigError(
+            f"{problem} (limit: {PAYLOAD_MAX}); move large config files into the image"
+        )
+    return deployment
+
+
+def revision_to_deploy(
+    fleet: Fleet,
+    request: DeployRequest,
+    deployment: Deployment,
+    rows: FleetStatus,
+    devices: Sequence[RolloutDevice],
+) -> tuple[Deployment, bool]:
+    """Return the revision to deploy, and whether it is the current one and has failed."""
+    before = fleet.snapshot.newest_revision(deployment.name)
+    control = _newest_rollout_command(fleet.snapshot, before) if before else None
+    rollout = fleet.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
+    fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
+    deployment = request.apply_rollout(deployment, devices, fallback)
+    if before and before.version == deployment.fallback == 1:
+        first = fleet.hub.get_rollout_status(before.name)[0]
+        if first and first.units and all(each.bad for each in first.units):
+            deployment = replace(deployment, fallback=0)  # nothing works to roll back to
+    if before and fleet.snapshot.unverified_deployment(before.name):
+        if unverified.is_already_running(before, deployment, rows.replicas):
+            deployment = replace(deployment, fallback=0)
+    elif before and not request.is_forced and not _needs_new_revision(fleet, before, deployment):
+        failure = retries.failure_extent(before, rollout, rows.replicas)
+        if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
+            failure = "partial"
+        has_other_waves = request.can_retry and before.rollout != deployment.rollout
+        if has_other_waves and rollout_status.has_empty_wave(before, rollout):
+            failure = "partial"
+        if not failure or (failure == "partial" and not request.can_retry):
+            return before, bool(failure)
+    permissions.check_scope(fleet, deployment)
+    _check_conflicts(fleet, request, before, deployment)
+    return deployment, False
+
+
+def _needs_new_revision(fleet: Fleet, before: Deployment, deployment: Deployment) -> bool:
+    """Return whether a new revision must be signed, instead of keeping the last one."""
+    if not is_revision_unchanged(before, deployment):
+        return True
+    if grants.is_release(before):
+        used = before.version - grants.grant_of(before).revision
+        is_lapsed = release_rules.lapsed_authority(fleet.ledger, before, fleet.now())
+        return bool(is_lapsed) or used > grants.RELEASES_PER_GRANT_MAX // 2
+    # New devices would reject a revision whose signer was removed.
+    signers = fleet.ledger.signed.get(before.stream, frozenset())
+    return not authority.are_current_operators(fleet.ledger, signers)
+
+
+def _check_conflicts(
+    fleet: Fleet, request: DeployRequest, before: Deployment | None, deployment: Deployment
+) -> None:
+    """Raise for a service address conflict, or a blue-green host port conflict."""
+    port_conflicts.check_address_conflicts(fleet.snapshot.deployments(), deployment)
+    if before is None or deployment.rollout is None or not deployment.fallback:
+        return
+    if not strategies.get_strategy(deployment.rollout.strategy).has_two_sets:
+        return
+    old: Deployment | None = before
+    if deployment.fallback != before.version:
+        try:
+            revisions = fleet.hub.revisions(deployment.name)
+            old = old_revisions.fetch_revision(fleet, before, deployment.fallback, revisions)
+        except TrustError:
+            old = old_revisions.fetch_unverified_revision(
+                fleet, deployment.name, deployment.fallback
+            )
+            if old is None:
+                raise
+    conflict = port_conflicts.find_blue_green_conflict(old, deployment) if old else None
+    if conflict is not None:
+        raise request.port_conflict_error(conflict)
+
+
+def _newest_rollout_command(snapshot: Snapshot, revision: Deployment) -> Control | None:
+    """Return the command that may have promoted a revision, even if its signer's key has lapsed."""
+    if not wave_resolution.awaits_promotion(revision, None):
+        return None
+    stream = f"control/{revision.name}"
+    ledger = snapshot.documents(stream)
+    command = rejections.unverified_document(stream, snapshot.rejected, ledger)
+    return command if isinstance(command, Control) else ledger.controls.get(revision.name)

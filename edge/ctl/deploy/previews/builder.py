@@ -1,0 +1,75 @@
+"""Assembles the preview of a planned revision."""
+
+from msgspec.structs import replace
+
+from edge.ctl.deploy.loading import images
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.planning.planner import PlannedRevision
+from edge.ctl.deploy.previews import data_warnings, impact, network_policy, replication_plan
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import Fleet
+from edge.documents import Deployment
+
+
+def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:
+    """Return a planned revision with its predicted effects."""
+    before = planned.before
+    deployment = planned.deployment
+    sealed = planned.secret_changes
+    impact_input = _impact_input(fleet, request, planned)
+    data_input = replace(impact_input, before=planned.running)
+    approved = replication_plan.approved_devices(fleet.ledger, deployment) | sealed.newly_approved
+
+    plan = make_deploy_plan(
+        before, deployment, planned.placement, planned.current_nodes, impact_input.older_workloads
+    )
+    plan = impact.add_rollout_impact(plan, impact_input)
+    plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
+    plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
+    plan = replace(
+        plan,
+        voters=planned.failover.voters,
+        prospects=planned.failover.predictions,
+        secrets=(*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes),
+        call_notes=(*plan.call_notes, *(each.problem for each in planned.site_conflicts)),
+    )
+    plan = replication_plan.add_replication(plan, data_input, approved)
+    plan = add_missing_labels(plan, deployment, planned.scheduling.nodes)
+    return PreparedDeploy(
+        deployment=deployment,
+        before=before,
+        rolled_back_to=None if planned.running is before else planned.running,
+        plan=plan,
+        secret_changes=sealed,
+        impact_input=impact_input,
+        voters=planned.failover.documents,
+        is_compose=request.is_compose,
+        has_failed=planned.has_failed,
+        uploader=request.uploader,
+    )
+
+
+def _impact_input(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> ImpactInput:
+    rows = request.expected_status(fleet.snapshot)
+    return ImpactInput(
+        before=planned.before,
+        after=planned.deployment,
+        nodes={view.name: view for view in planned.scheduling.nodes},
+        others=planned.scheduling.others,
+        older_workloads=device_rows.running_workloads(rows.replicas, planned.older),
+        unavailable=device_rows.unavailable_devices(rows.nodes),
+        free_disk=device_rows.free_disk_space(rows.nodes),
+        missing_secrets=frozenset(planned.secret_changes.missing),
+        image_volumes=_image_volumes(fleet, request, planned.deployment),
+        old_image_volumes=_image_volumes(fleet, request, planned.running),
+    )
+
+
+def _image_volumes(
+    fleet: Fleet, request: DeployRequest, deployment: Deployment | None
+) -> images.VolumePathsByName:
+    workloads = deployment.workloads if deployment else ()
+    return images.volumes_by_workload(fleet, workloads, request.declared_volumes)

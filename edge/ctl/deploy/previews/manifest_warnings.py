@@ -1,0 +1,58 @@
+"""Adds the warnings and notes that apply only when a file is deployed."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from edge.api.nodes import NodeRow
+from edge.ctl.build import hub_images
+from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
+from edge.ctl.deploy.previews import job_timeouts, seed_plan
+from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import overrides, unverified
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.secrets import handover, rotation
+
+
+def add_manifest_warnings(
+    fleet: Fleet, request: DeployRequest, draft: PreparedDeploy, notices: Sequence[DeployNotice]
+) -> DeployPlan:
+    """Return the complete plan of a manifest, including the notices of the fitting steps."""
+    plan = _with_undeliverable(draft, fleet.snapshot.nodes())
+    plan = replace(plan, warnings=(*_warnings(fleet, request, draft, notices), *plan.warnings))
+    if request.is_compose:
+        plan = without_compose_defaults(plan, draft.before, draft.deployment)
+    notes = (each.text for each in notices if each.kind == "plan-note")
+    plan = replace(plan, notes=(*plan.notes, *notes))
+    return seed_plan.add_seed_notes(
+        plan, draft.impact_input, request.local_folders, draft.changed_secrets
+    )
+
+
+def _warnings(
+    fleet: Fleet, request: DeployRequest, draft: PreparedDeploy, notices: Sequence[DeployNotice]
+) -> Iterator[str]:
+    rows = request.expected_status(fleet.snapshot)
+    if rejected := fleet.snapshot.unverified_deployment(request.name):
+        yield from unverified.replacement_warnings(rejected, draft.deployment)
+    yield from handover.describe(fleet, draft.deployment, rows.replicas)
+    yield from (each.text for each in notices if each.kind == "plan-warning")
+    yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
+    progress = rotation.rotation_progress(request.name, rows.replicas)
+    if progress.failed and not draft.changed_secrets:
+        yield f"{progress.summary}; run {progress.advice}"
+    yield from hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
+    yield from job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
+
+
+def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> DeployPlan:
+    """Return the plan, in which a workload runs nowhere if no device can get its image."""
+    plan = draft.plan
+    deployed = draft.before.workloads if draft.before else ()
+    placements = ((each.workload, each.node) for each in plan.changes if each.node)
+    reasons = hub_images.undeliverable_workloads(
+        draft.deployment.workloads, deployed, placements, nodes
+    )
+    unplaced = (*plan.unplaced, *dict.fromkeys(reasons.values()))
+    return replace(plan, hopeless=(*plan.hopeless, *reasons), unplaced=unplaced)

@@ -1,0 +1,40 @@
+"""The result of all steps of a deploy."""
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.secrets.distribution import SecretChanges
+from edge.documents import Deployment, Voters
+
+if TYPE_CHECKING:
+    from edge.ctl.build.upload import ImageUploader
+
+
+class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
+    """A planned deploy, ready to be reviewed and signed."""
+
+    deployment: Deployment
+    before: Deployment | None
+    """The revision that is replaced. It may be unverified, so use it only for comparisons."""
+    rolled_back_to: Deployment | None = None
+    """The revision that the replicas run instead of `before`."""
+    plan: DeployPlan
+    secret_changes: SecretChanges
+    impact_input: ImpactInput
+    voters: tuple[Voters, ...] = ()
+    """The first quorum member lists of sites that get an at-most-once (``strict``) replica."""
+    is_compose: bool = False
+    changed_secrets: tuple[str, ...] = ()
+    """The ``deployment/name`` of each secret whose value the Compose file changes."""
+    has_failed: bool = False
+    """Whether the revision is unchanged although it failed for some replicas."""
+    uploader: "ImageUploader | None" = None
+    """Provides the manifest's images that the hub must store."""
+
+    @property
+    def running(self) -> Deployment | None:
+        """Return the revision whose workloads and volumes the deploy replaces."""
+        return self.rolled_back_to or self.before
