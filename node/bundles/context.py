@@ -1,4 +1,4 @@
-"""What the bundle service needs from the daemon, and the names that start it."""
+"""What the bundle service needs from the daemon, and when it is needed."""
 
 from collections.abc import Awaitable, Callable
 from typing import Protocol
@@ -15,6 +15,11 @@ STAGING_FOLDER = "bundle"
 """The folder, within the state folder, to which `edge-node import` copies a bundle."""
 PROGRESS_KEY, OFFER_KEY = "bundle-progress", "bundle-offer"
 """The gossip keys of a device's progress, and of the bundle that it holds."""
+
+
+def is_needed(agent: Agent, view: MeshView) -> bool:
+    """Return whether a bundle has reached this device or a neighbour."""
+    return agent.rollouts.is_ahead or any(OFFER_KEY in each for each in view.gossip.values())
 
 
 class BundleMesh(Protocol):

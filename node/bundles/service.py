@@ -20,6 +20,7 @@ from node.bundles.reports import SiteReports
 from node.bundles.staging import ImportRecord, Staging
 from node.bundles.transfers import FileTransfers
 from node.images.source_config import BundleSourceConfig
+from node.lazy_service import OptionalService
 
 STEP_INTERVAL = 0.5
 """The least seconds between steps, so that a neighbour can fetch a report before it changes."""
@@ -31,12 +32,12 @@ The minimum lets their gossip arrive. The maximum keeps one neighbour from block
 """
 
 
-class BundleService:
+class BundleService(OptionalService):
     """Applies bundles, serves the one that was imported here, and exchanges reports."""
 
     def __init__(self, context: BundleContext) -> None:
         """Read the state of an earlier import."""
-        self.wakeup = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self.transfers = FileTransfers(send=context.mesh.send_message, read_chunk=self._read_chunk)
         self.status: dict[str, Any] = {}
         self._context = context
@@ -48,23 +49,31 @@ class BundleService:
         self._applied = self._staging.read_applied()
         self._handled: dict[str, Offer] = {}
         """Device → its last offer that was accepted or refused."""
-        self._refused, self._problem = "", ""
-        """The ID of the last bundle that could not be applied, and the reason."""
+        self._refused = ""
+        """The ID of the last bundle that could not be applied."""
+        self._problem = ""
         self._is_disk_full = False
         self._timer: asyncio.TimerHandle | None = None
         self._fetching: set[str] = set()
         self._one_download = asyncio.Lock()
         self._announced: dict[str, bytes] = {}
-        self._catch_up_since = asyncio.get_running_loop().time()
+        self._catch_up_since = 0.0
 
     async def run(self) -> None:
         """Run until cancelled."""
+        self._catch_up_since = asyncio.get_running_loop().time()
         async with asyncio.TaskGroup() as group:
             while True:
-                self.wakeup.clear()
+                self._wakeup.clear()
                 await self._step(group)
                 await asyncio.sleep(STEP_INTERVAL)
-                await self.wakeup.wait()
+                await self._wakeup.wait()
+
+    def wake(self) -> None:
+        self._wakeup.set()
+
+    def handle_message(self, device: str, body: bytes) -> bool:
+        return self.transfers.handle_message(device, body)
 
     def sources(self, image_key: str, reader: str) -> Sequence[BundleSourceConfig]:
         """Return the bundle if it has an image. Every device in the bundle may read it."""
@@ -81,11 +90,8 @@ class BundleService:
         self._apply_own_import()
         offers = {e: offer for e in self._neighbours() if (offer := self._offer_of(e))}
         is_active = bool(self._agent.rollouts.is_ahead or offers or self._record)
-        for device in self._neighbours() if is_active else ():
-            offer = offers.get(device) if offers.get(device) != self._handled.get(device) else None
-            if device not in self._fetching and (offer or self._lacks_report(device)):
-                self._fetching.add(device)
-                group.create_task(self._fetch(device, offer))
+        if is_active:
+            self._start_fetches(group, offers)
         self._update_rollout()
         if is_active:
             await self._reports.refresh_own()
@@ -98,6 +104,13 @@ class BundleService:
         elif not is_active:
             self._staging.remove_all(None)
         self._announce(OFFER_KEY, self._own_offer())
+
+    def _start_fetches(self, group: asyncio.TaskGroup, offers: dict[str, Offer]) -> None:
+        for device in self._neighbours():
+            offer = offers.get(device) if offers.get(device) != self._handled.get(device) else None
+            if device not in self._fetching and (offer or self._lacks_report(device)):
+                self._fetching.add(device)
+                group.create_task(self._fetch(device, offer))
 
     def _apply_own_import(self) -> None:
         me = self._agent.ledger.me
@@ -120,7 +133,7 @@ class BundleService:
     def _wake_later(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(RETRY_DELAY, self.wakeup.set)
+        self._timer = asyncio.get_running_loop().call_later(RETRY_DELAY, self._wakeup.set)
 
     def _apply(self, holder: str, offer: Offer, box: bytes) -> bool:
         """Apply this device's documents; return False if that should be tried again."""
@@ -162,10 +175,10 @@ class BundleService:
             if not is_done and self._lacks_report(device):
                 self._reports.add(device, await self.transfers.fetch(device, "report"))
         if not is_done:
-            self.wakeup.set()
+            self._wakeup.set()
             await asyncio.sleep(RETRY_DELAY)
         self._fetching.discard(device)
-        self.wakeup.set()
+        self._wakeup.set()
 
     def _update_rollout(self) -> None:
         """Let the rollout rules act on the neighbours' reports."""
@@ -179,7 +192,7 @@ class BundleService:
                 rollouts.is_catching_up = False
                 has_changed = True
             else:
-                self.wakeup.set()
+                self._wakeup.set()
         if has_changed:
             self._agent.recompute_desired_state()
             self._context.on_desired_change()
@@ -202,7 +215,7 @@ class BundleService:
         is_superseded = not has_copy and not is_current
         if is_superseded:
             self._staging.remove_all(record)
-            self.wakeup.set()
+            self._wakeup.set()
         status = {
             "id": record.bundle,
             "attempt": record.attempt,

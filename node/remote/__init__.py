@@ -1,5 +1,5 @@
 """The device's side of remote calls: exec, cp, logs, port-forward and volumes.
 
-`handlers.HANDLERS` maps the name of a call to its handler. Everything except `calls` is
+`handlers.HANDLERS` maps the name of a call to its handler. The package is
 imported when the first call arrives.
 """

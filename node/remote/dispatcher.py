@@ -23,6 +23,7 @@ from edge.remote.channel import RemoteCallChannel, RemoteCallResult
 from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
 from edge.remote.permission import RemoteCallTarget, VerifiedCommand
+from node.lazy_service import OptionalService
 from node.remote import call as calls
 from node.remote.call import HandlerContext, HandlerSpec, RemoteCall
 from node.remote.handlers import HANDLERS
@@ -68,7 +69,7 @@ class ActiveCall:
 
 
 @dataclass(slots=True, kw_only=True)
-class CallDispatcher:
+class CallDispatcher(OptionalService):
     """Tracks and serves all remote calls to this device."""
 
     context: HandlerContext

@@ -13,10 +13,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
+from edge.model import ReplicaStatus
 from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.device.state_files import RunFolder, StateFile
 from node.failover.loop import FailoverLoop
+from node.lazy_service import OptionalService
 from node.replication import orders, podman_volumes, standbys
 from node.replication.coordinator import DataCoordinator
 from node.replication.engine import jobs
@@ -41,7 +43,7 @@ IDLE_TIMEOUT = 30.0
 REPORTS_PER_INTERVAL = 10
 
 
-class ReplicationService:
+class ReplicationService(OptionalService):
     """The real `Driver`. It also accepts neighbours' syncs and takes snapshots for backups."""
 
     def __init__(
@@ -71,6 +73,9 @@ class ReplicationService:
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
         )
         self.points = PointMonitor(self.coordinator, self.require, self.spawn)
+
+    def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
+        return self.coordinator.annotate(statuses)
 
     def stored_volumes(self) -> tuple[StoredVolume, ...] | None:
         self.points.check_if_due()

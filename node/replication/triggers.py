@@ -1,6 +1,20 @@
 """How the daemon recognises a request for replication, before it has loaded the rest."""
 
+from edge import control_labels
+from edge.trust import Ledger
+
 CONNECTION_PREFIX = b"\xc2"
 """The first byte of a sync's connection to the mesh's TCP port."""
 PROMOTE_REQUEST_FILE, PROMOTE_REPLY_FILE = "promote-request.json", "promote-reply.json"
 """The files in the run folder with which `edge-node promote` talks to the daemon."""
+
+
+def is_needed(ledger: Ledger) -> bool:
+    """Return whether a device knows of a workload that is replicated, or whose data must move."""
+    node = ledger.nodes.get(ledger.me)
+    if node is not None and control_labels.drain_mode(node.labels) is not None:
+        return True
+    workloads = (
+        each for deployment in ledger.deployments.values() for each in deployment.workloads
+    )
+    return any(each.replicate or control_labels.has_move_request(each) for each in workloads)

@@ -19,7 +19,6 @@ from node.failover.service import FailoverService
 from node.reboot.coordinator import Coordinator
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream, run_in_background
-from node.upgrade.activation import UpgradeActivator
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Request
 
@@ -34,13 +33,13 @@ UPDATER_BUSY = "an upgrade is being written to the disk"
 async def serve(
     call: RemoteCall,
     stream: CallStream,
-    upgrades: UpgradeActivator,
     failover: FailoverService,
     prober: Prober,
+    is_updater_busy: Callable[[], bool],
 ) -> None:
     """Send a line of progress every few seconds, until the device goes down or has recovered."""
     request = call.decode_body(RebootRequest)
-    exchange = upgrades.context.exchange
+    exchange = Exchange(failover.settings)
     coordinator = Coordinator(
         failover=failover,
         prober=prober,
@@ -48,7 +47,7 @@ async def serve(
         request=request.id,
         is_forced=request.now,
     )
-    reboot = Reboot(request, exchange, coordinator, stream, upgrades.is_updater_busy)
+    reboot = Reboot(request, exchange, coordinator, stream, is_updater_busy)
     record = exchange.read_record()
     if record is None:
         advice = "upgrade its edge-node package or its image, and see journalctl -u edge-upgrade"

@@ -18,6 +18,7 @@ from edge.names import Slot
 from edge.trust import authority
 from edge.upgrades import deadlines, releases
 from edge.upgrades.states import UpgradeState
+from node.lazy_service import OptionalService
 from node.upgrade import capabilities, decisions, events, local_blobs
 from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
@@ -34,12 +35,12 @@ SETTLE_TIME = 30.0
 STAGED_STATES = frozenset({UpgradeState.READY, UpgradeState.WAITING})
 
 
-class UpgradeService:
+class UpgradeService(OptionalService):
     """Carries out the steps that `decisions.next_step` chooses, one at a time."""
 
     def __init__(self, context: UpgradeContext, record: Record, started_at: float) -> None:
         """Apply the limits of a trial that is under way, before the daemon does anything else."""
-        self.wakeup = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._context = context
         self._record = record
         self._started_at = started_at
@@ -81,11 +82,14 @@ class UpgradeService:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             while True:
-                self.wakeup.clear()
+                self._wakeup.clear()
                 delay = await self._advance(tasks)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(delay):
-                        await self.wakeup.wait()
+                        await self._wakeup.wait()
+
+    def wake(self) -> None:
+        self._wakeup.set()
 
     async def _advance(self, tasks: asyncio.TaskGroup) -> float | None:
         """Take the next step, and return the seconds until the next check, if one is needed."""
@@ -171,7 +175,7 @@ class UpgradeService:
             self._retry_delay = RETRY_MIN
         finally:
             self._is_switching = False
-            self.wakeup.set()
+            self._wakeup.set()
 
     async def _stage(self, upgrade: Upgrade, step: Step) -> None:
         record = self._record

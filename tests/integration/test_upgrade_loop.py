@@ -22,7 +22,7 @@ from edge.blobs.image_index import sha256_digest
 from edge.documents import schemas
 from edge.documents.upgrades import Release
 from edge.image.package.debian import FORMAT_FIELD, NODE_PACKAGE, SCHEMA_FIELD
-from node.daemon import seconds_since_boot
+from netmesh.mesh import seconds_since_boot
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 from node.upgrade.installer import Installed

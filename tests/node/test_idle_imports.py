@@ -1,8 +1,18 @@
-"""The idle daemon does not load libraries that only some transfers need."""
+"""The idle daemon does not load the services and libraries that only some devices need."""
 
 import subprocess
 import sys
 
+OPTIONAL_PACKAGES = (
+    "edge.bundles.",
+    "node.bundles.",
+    "node.images.sharing.",
+    "node.logs.forwarding.",
+    "node.reboot.",
+    "node.remote.",
+    "node.replication.",
+    "node.upgrade.",
+)
 CHECK = """
 import sys
 from contextlib import suppress
@@ -17,7 +27,15 @@ print(*sys.modules)
 """
 
 
-def test_idle_daemon_imports_no_unused_archive_library() -> None:
+def test_idle_daemon_imports_no_unused_service_or_archive_library() -> None:
     loaded = set(subprocess.check_output([sys.executable, "-c", CHECK], text=True).split())
     assert "podman.api.client" in loaded
     assert not loaded & {"tarfile", "backports.zstd", "compression.zstd", "bz2", "lzma"}
+    assert {name for name in loaded if name.startswith(OPTIONAL_PACKAGES)} == {
+        "node.bundles.context",
+        "node.replication.triggers",
+        "node.upgrade.boot_counter",
+        "node.upgrade.exchange",
+        "node.upgrade.messages",
+        "node.upgrade.triggers",
+    }

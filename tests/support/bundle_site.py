@@ -19,14 +19,15 @@ from edge.model import ReplicaStatus
 from edge.sim.device.disk import SimJournal
 from netmesh.view import MeshView, Peer
 from node.bundles import documents
-from node.bundles.activation import BundleActivator
-from node.bundles.context import BundleContext
+from node.bundles.context import STAGING_FOLDER, BundleContext, is_needed
+from node.bundles.service import BundleService
 from node.bundles.staging import Staging
 from node.desired.agent import Agent
 from node.desired.report import build_report
 from node.device.device import Device
 from node.device.identity import Identity
 from node.device.store import StateStore
+from node.lazy_service import LazyService
 from node.rollout.bake_time import HealthSample
 from node.settings import Settings
 from tests.support import builders as a
@@ -78,18 +79,22 @@ class Node:
             on_new_images=lambda: None,
             on_status_change=lambda: None,
         )
-        self.bundles = BundleActivator(context)
+        self.bundles = LazyService(
+            lambda: BundleService(context),
+            is_needed=lambda: is_needed(self.agent, self.view),
+            has_stored_state=(self.settings.state / STAGING_FOLDER).exists,
+        )
         self.tasks = [asyncio.create_task(e) for e in (self.bundles.run(), self._reconcile())]
 
     def import_bundle(self, bundle: OfflineBundle, *, has_room: bool = True) -> None:
         record = documents.describe_import(bundle, self.agent.device, has_room=has_room)
         self.staging.stage(bundle, record)
-        self.bundles.handle_import()
+        self.bundles.load().wake()
 
     @property
     def states(self) -> list[str]:
         """Return the progress of n1, n2 and n3, as this device sees it."""
-        return [self.bundles.status()["devices"][each.id] for each in DEVICES.values()]
+        return [self.bundles.loaded.status["devices"][each.id] for each in DEVICES.values()]
 
     @property
     def has_copy(self) -> bool:
@@ -118,7 +123,8 @@ class Node:
                 asyncio.get_running_loop().call_later(0.001, node.receive, self.id, body)
 
     def receive(self, device: str, body: bytes) -> None:
-        self.bundles.handle_message(device, body)
+        if self.bundles.loaded:
+            self.bundles.loaded.handle_message(device, body)
 
     async def _report(self) -> Report:
         self.seq += 1

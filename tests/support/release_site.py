@@ -23,7 +23,7 @@ from edge.blobs.image_index import sha256_digest
 from edge.documents.upgrades import Release, ReleaseBlob, UpgradeStatus
 from edge.upgrades.releases import PACKAGE_SYSTEM, ROOT_BLOB, release_id, release_index
 from netmesh.view import MeshView, Peer
-from node.images.sharing.hooks import SharingHooks
+from node.images.sharing.service import SharingService
 from node.images.source_config import HubSourceConfig
 from node.settings import Settings
 from node.upgrade import local_blobs
@@ -113,7 +113,7 @@ class SiteDevice:
         self.running: Release | None = None
         self.events: list[str] = []
         self.port = _free_port_pair()
-        self.hooks = SharingHooks(
+        self.sharing = SharingService(
             self._agent(),
             self,
             lambda: folder,
@@ -123,13 +123,13 @@ class SiteDevice:
         self.proxy = HubProxy(
             agent=self._agent(),
             port=self.port,
-            accept_non_tls=lambda _, *rest: self.hooks.accept(*rest),
+            accept_non_tls=lambda _, *rest: self.sharing.accept(*rest),
         )
         self.hub_port = site.uplink_port
         self.downloader = ReleaseDownloader(
             exchange=self.exchange,
             hubs=self._hubs,
-            claim=self.hooks.claim,
+            claim=self.sharing.claim,
             emit_event=lambda kind, *_: self.events.append(kind),
         )
 
@@ -150,7 +150,7 @@ class SiteDevice:
 
     def send_message(self, device: str, body: bytes) -> None:
         (target,) = (each for each in self.site.devices if each.device == device)
-        asyncio.get_running_loop().call_soon(target.hooks.handle_message, self.device, body)
+        asyncio.get_running_loop().call_soon(target.sharing.handle_message, self.device, body)
 
     def install(self, built: Built, slot: str = "a") -> None:
         """Run a release, and report it to the hub."""
@@ -245,8 +245,7 @@ async def open_site(hub: BlobHub, folder: Path, *devices: Device) -> AsyncIterat
 
 
 async def _stop_pack_server(device: SiteDevice) -> None:
-    service = device.hooks._service  # noqa: SLF001
-    if control := service and service._server._socket:  # noqa: SLF001
+    if control := device.sharing._server._socket:  # noqa: SLF001
         control.shutdown(socket.SHUT_WR)  # the server exits with the daemon
         while control.fileno() >= 0:  # noqa: ASYNC110
             await asyncio.sleep(0.01)

@@ -15,11 +15,13 @@ from edge.documents.upgrades import Release, UpgradePermit, UpgradeStatus
 from edge.errors import TemporaryError
 from edge.upgrades.releases import release_id
 from node.desired.agent import Agent
+from node.lazy_service import LazyService
 from node.settings import Settings
-from node.upgrade.activation import UpgradeActivator
+from node.upgrade import triggers
 from node.upgrade.context import UpgradeContext
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Record, Request
+from node.upgrade.service import UpgradeService
 from tests.adversary import victim, world
 from tests.support import builders as a
 from tests.support import virtual_time
@@ -58,30 +60,36 @@ class UpgradingDevice:
         if self._daemon is not None:
             self._daemon.cancel()
             self.agent = victim.started(self.exchange.settings.state, self.agent.device.clock())
-        self.activator = UpgradeActivator(
-            UpgradeContext(
-                agent=self.agent,
-                exchange=self.exchange,
-                hub=self.hub,
-                downtime=lambda: self,
-                downloader=lambda: self,
-                test_system=lambda _: asyncio.sleep(0, dict(self.failed_tests)),
-                statuses=lambda: self.statuses,
-                neighbours=int,
-                is_hub_proxy=lambda: True,
-                on_status_change=lambda: setattr(self, "reports", self.reports + 1),
-                clock=self._clock,
-            ),
-            self._clock() - uptime,
+        context = UpgradeContext(
+            agent=self.agent,
+            exchange=self.exchange,
+            hub=self.hub,
+            downtime=lambda: self,
+            downloader=lambda: self,
+            test_system=lambda _: asyncio.sleep(0, dict(self.failed_tests)),
+            statuses=lambda: self.statuses,
+            neighbours=int,
+            is_hub_proxy=lambda: True,
+            on_status_change=lambda: setattr(self, "reports", self.reports + 1),
+            clock=self._clock,
         )
-        self.activator.wake()
-        self._daemon = asyncio.create_task(self.activator.run())
+        started_at = self._clock() - uptime
+        self.updater = triggers.UpdaterWatcher(self.agent, self.exchange, context.on_status_change)
+        self.service = LazyService(
+            lambda: UpgradeService(context, self.updater.record, started_at),
+            is_needed=self.updater.check_for_upgrade,
+        )
+        self.service.wake()
+        self._daemon = asyncio.create_task(self._run())
+
+    async def _run(self) -> None:
+        await asyncio.gather(self.service.run(), triggers.poll_after_startup(self.service.wake))
 
     async def receive(self, *items: Document | bytes) -> None:
         """Deliver one message from the hub, and let the device react."""
         signed = [each if isinstance(each, bytes) else a.signed(each) for each in items]
         self.agent.receive(envelope.bundle(signed))
-        self.activator.wake()
+        self.service.wake()
         await self.wait(5)
 
     def permit(self, target: int = 1, **fields: Any) -> bytes:
@@ -106,7 +114,7 @@ class UpgradingDevice:
 
     @property
     def status(self) -> UpgradeStatus:
-        return self.activator.status
+        return self.service.loaded.status if self.service.loaded else self.updater.idle_status
 
     @property
     def actions(self) -> list[str]:

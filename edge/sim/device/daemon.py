@@ -28,7 +28,7 @@ from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
 from node.failover.loop import FailoverLoop
 from node.failover.state_store import FailoverStore
-from node.replication import activation
+from node.replication import triggers
 from node.replication.coordinator import DataCoordinator
 from node.uplink.neighbours.exchange import DocumentSync
 
@@ -150,7 +150,7 @@ class SimDaemon:
         return self.driver
 
     def _load_driver_if_needed(self, loop: FailoverLoop) -> None:
-        if activation.is_needed(self.agent.ledger) or loop.store.has_replication():
+        if triggers.is_needed(self.agent.ledger) or loop.store.has_replication():
             self.load_driver()
 
     def schedule_status_report(self) -> None:

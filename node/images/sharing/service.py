@@ -17,7 +17,8 @@ from node.images.sharing.claims import ClaimEffect, ClaimTable, Proceed, SendMes
 from node.images.sharing.messages import Answer, CopyOffer
 from node.images.sharing.offers import OfferBook
 from node.images.sharing.process import PackServerProcess
-from node.images.source_config import BundleLookup, Claim, NeighbourSourceConfig
+from node.images.source_config import SHARING_PREFIX, BundleLookup, Claim, NeighbourSourceConfig
+from node.lazy_service import OptionalService
 
 SOURCES_MAX = 3
 """The most neighbours that one pull tries, which bounds the delay if they are all faulty."""
@@ -25,7 +26,7 @@ NEW_PEER_GRACE = 3.0
 """Seconds for which a device counts as a neighbour while the mesh is still contacting it."""
 
 
-class SharingService:
+class SharingService(OptionalService):
     """Takes turns with the neighbours on the LAN, and serves images to them."""
 
     def __init__(
@@ -36,6 +37,7 @@ class SharingService:
         bundles: BundleLookup,
         releases: Callable[[Release], dict[str, StoredFile]],
     ) -> None:
+        """``store`` returns Podman's storage folder, and ``releases`` a release's local blobs."""
         self._agent = agent
         self._mesh = mesh
         self._releases = releases
@@ -76,7 +78,7 @@ class SharingService:
         self._waiting[number] = (claim, offers)
         pulling.setdefault(image_id, set()).add(claim.digest)
         try:
-            self.step()
+            self.wake()
             sources = self._sources(await offers)
             claim.report("")
             yield sources
@@ -86,14 +88,16 @@ class SharingService:
                 pulling.pop(image_id, None)
             self._perform(self._table.release(number, seconds_since_boot()))
 
-    def handle_message(self, device: str, body: bytes) -> None:
-        """Handle a sharing message from the mesh."""
+    def handle_message(self, device: str, body: bytes) -> bool:
+        if not body.startswith(SHARING_PREFIX):
+            return False
         message = messages.decode(body)
         if message is not None and device in self._neighbours():
             self._perform(self._table.receive(device, message, seconds_since_boot()))
+        return True
 
-    def step(self) -> None:
-        """Advance the waiting claims."""
+    def wake(self) -> None:
+        """Advance the waiting claims, as after a neighbour has gone down."""
         self._perform(self._table.step(seconds_since_boot()))
 
     async def accept(self, reader: asyncio.StreamReader, descriptor: int) -> None:
@@ -122,7 +126,7 @@ class SharingService:
             self._timer.cancel()
         delay = self._table.wake_at - seconds_since_boot()
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(delay, self.step) if delay < claims.NEVER else None
+        self._timer = loop.call_later(delay, self.wake) if delay < claims.NEVER else None
 
     def _neighbours(self) -> set[str]:
         """Return the peers on the LAN. Bytes from any other would cross the uplink twice."""

@@ -1,5 +1,6 @@
 """The daemon's log forwarding loop: derives the permissions, copies, and reports problems."""
 
+import asyncio
 import select
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -15,6 +16,7 @@ from node.containers import log_config, log_rotation
 from node.containers.log_config import LogLocations
 from node.containers.podman_api import run_in_thread
 from node.desired.agent import Agent
+from node.lazy_service import OptionalService
 from node.logs.forwarding import mirror, rules
 from node.logs.forwarding.mirror import Grants, LogMirror, SyncResult
 
@@ -25,7 +27,7 @@ LOSS_REPORT_PERIOD = 10 * MINUTE
 MAX_OTHER_REASON_CHARS = 3000  # a reason has at most 4096
 
 
-class LogForwarder:
+class LogForwarder(OptionalService):
     """Forwards logs to the collectors that are assigned to this device."""
 
     def __init__(
@@ -45,6 +47,13 @@ class LogForwarder:
         self._losses: dict[tuple[str, str], float] = {}
         """Collector and message → when the status stops showing the loss."""
         self._problems: set[tuple[str, str]] = set()
+        self._due = asyncio.Event()
+
+    def wake(self) -> None:
+        """Resume forwarding, or refresh its permissions, if the device has a collector."""
+        if any(each.workload.logs_from for each in self._agent.replicas()):
+            self.refresh()
+            self._due.set()
 
     def refresh(self) -> bool:
         """Read the permissions from the signed deployments; return whether there is a collector.
@@ -69,6 +78,13 @@ class LogForwarder:
         return bool(names)
 
     async def run(self) -> None:
+        """Forward logs whenever the device has a collector, until cancelled."""
+        while True:
+            self._due.clear()
+            await self.forward()
+            await self._due.wait()
+
+    async def forward(self) -> None:
         """Forward logs until the last collector and its copies are gone."""
         has_collectors = True
         while has_collectors:

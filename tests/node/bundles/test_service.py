@@ -1,8 +1,6 @@
 """A site's rollout from an offline bundle."""
 
 import functools
-import subprocess
-import sys
 
 import pytest
 
@@ -246,10 +244,3 @@ async def test_without_room_only_the_documents_are_copied(tmp_path):
     assert {each.suffix for each in holder.staging.folder.glob("*/*")} == {".box"}
     await site.run(60)
     assert holder.states == ["updated"] * 3
-
-
-@pytest.mark.slow
-def test_idle_daemon_imports_only_the_activator():
-    code = "import sys, node.daemon; print(*(m for m in sys.modules if 'bundles.' in m))"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert set(done.stdout.split()) == {"node.bundles.activation", "node.bundles.context"}

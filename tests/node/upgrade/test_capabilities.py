@@ -63,7 +63,7 @@ def test_the_updater_of_0_3_0_gets_a_new_fault_in_a_field_that_it_knows(was_brok
         device.agent.problems.report("nftables", "broken", "")
         await device.wait(5)
         assert bool(device.exchange.read_health().problem) != was_broken
-        assert device.activator.allows_network_fallback() == was_broken
+        assert device.service.loaded.allows_network_fallback() == was_broken
 
     upgrading_device.run(check)
 

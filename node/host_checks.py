@@ -1,0 +1,168 @@
+"""Checks the host, and keeps `Agent.facts` current: Podman, firewall, kernel and hardware."""
+
+import asyncio
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct, structs
+
+from edge.errors import EdgeError
+from edge.services import firewalls
+from netmesh.mesh import seconds_since_boot
+from node.containers.podman_runtime import PodmanRuntime
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.device import devfs, facts, nft
+from node.device.cdi_watcher import CdiWatcher
+from node.disk.monitor import DiskMonitor
+from node.network.manager import NetworkManager
+from node.reconcile.loop import Reconciler
+
+DEVICE_INFO_REFRESH_DELAY = 5.0
+"""Seconds by which the scan of hardware and open ports is postponed during a deploy."""
+PODMAN_RECHECK_INTERVAL = 10.0
+"""Seconds between checks of Podman while it is unable to run containers."""
+FIREWALL_CHECK_INTERVAL = 300.0
+FIREWALL_RECHECK_INTERVAL = 30.0
+"""Seconds between checks of the host firewall while it blocks containers."""
+
+
+class HostChecks(Struct, kw_only=True):
+    """Runs the checks at startup, periodically, and before each status report."""
+
+    agent: Agent
+    runtime: PodmanRuntime
+    reconciler: Reconciler
+    network: NetworkManager
+    disks: DiskMonitor
+    cdi: CdiWatcher
+    hotplug: devfs.HotplugWatcher
+    wakeup: Wakeup
+    report_due: asyncio.Event
+    image_folder: Path
+    """Podman's image folder; the state folder until Podman has reported it."""
+    _has_read_facts: bool = False
+    _facts_later: asyncio.TimerHandle | None = None
+
+    async def check_at_startup(self) -> None:
+        await self._check_cdi()  # before the first report, which would withdraw the names
+        await self._check_firewall()
+        self._check_process_limits()
+
+    async def run(self) -> None:
+        """Watch Podman and the firewall until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch_firewall())
+            await self._watch_podman()
+
+    async def check_hardware(self) -> None:
+        """Report hotplugged devices, and wake the containers that wait for them."""
+        if self.hotplug.has_changed():
+            self.report_due.set()
+            self.wakeup.request_container_refresh()
+        await self._check_cdi()
+
+    def refresh_facts(self) -> None:
+        """Re-read the device's hardware and open ports; postpone it while containers change.
+
+        With many open ports this takes 20 ms, which would delay a deploy.
+        """
+        if self.reconciler.is_busy and self._has_read_facts:
+            if self._facts_later is None:
+                loop = asyncio.get_running_loop()
+                self._facts_later = loop.call_later(DEVICE_INFO_REFRESH_DELAY, self._report_facts)
+            return
+        if self._facts_later is not None:
+            self._facts_later.cancel()
+        self._facts_later = None
+        self._has_read_facts = True
+        with suppress(EdgeError):  # keep the previous facts
+            current = facts.collect_facts(self.image_folder, self.reconciler.published_host_ports)
+            before = self.agent.facts
+            current = structs.replace(current, trouble=before.trouble, firewall=before.firewall)
+            current = self.cdi.add_to_facts(current)
+            self.agent.facts = facts.ignore_small_free_disk_change(before, current)
+
+    def _report_facts(self) -> None:
+        """Perform the postponed hardware and port scan, and report only if it finds a change."""
+        self._facts_later = None
+        before = self.agent.facts
+        self.refresh_facts()
+        if self.agent.facts != before:
+            self.report_due.set()
+
+    async def _check_cdi(self) -> None:
+        """Report changed CDI names, and emit an event for each newly unusable spec."""
+        known = self.cdi.problems
+        if await self.cdi.refresh(seconds_since_boot()):
+            self.agent.facts = self.cdi.add_to_facts(self.agent.facts)
+            self.report_due.set()
+            for problem in self.cdi.problems:
+                if problem not in known:
+                    self.agent.emit_event("weak", "cdi", problem)
+
+    def _check_process_limits(self) -> None:
+        if "pids" in self.agent.facts.unlimited:
+            text = "cannot enforce process limits: the kernel has no pids cgroup controller"
+            self.agent.emit_event("weak", "kernel", text)
+            advice = f"boot {self.agent.device.name} with a kernel that has CONFIG_CGROUP_PIDS"
+            self.agent.problems.report("process-limits", text, advice, is_limitation=True)
+
+    async def _watch_podman(self) -> None:
+        """Find Podman's image folder, and check that it can run containers.
+
+        The check repeats while it fails, because an administrator may install a fix.
+        """
+        warning = ""
+        while True:
+            self.reconciler.observation_failed.clear()
+            try:
+                info = await self.runtime.info()
+            except EdgeError as error:
+                problem = str(error)
+            else:
+                problem = facts.find_podman_problem(
+                    info, self.agent.facts.architecture, shutil.which
+                )
+                self._set_image_folder(Path(info["store"]["graphRoot"]))
+                facts.report_storage_limitation(info, self.agent.problems)
+                if not warning and (warning := facts.rootless_warning(info)):
+                    self.agent.emit_event("weak", "podman", warning)
+                    summary, _, advice = warning.partition("; ")
+                    self.agent.problems.report("rootless", summary, advice, is_limitation=True)
+            if problem != self.agent.facts.trouble:
+                self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
+                self.wakeup.site.set()  # neighbours need to know if it can take over
+                self.report_due.set()
+            if problem:
+                await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
+            else:
+                await self.reconciler.observation_failed.wait()
+
+    def _set_image_folder(self, store: Path) -> None:
+        """Record the image folder, whose disk is checked before a pull."""
+        if store.is_dir() and store != self.image_folder:  # it may be hidden by the sandbox
+            self.image_folder = store
+            self.disks.set_store(store)
+            self.wakeup.request_replan()
+
+    async def _watch_firewall(self) -> None:
+        """Periodically check for a firewall that blocks the containers' traffic."""
+        while True:
+            is_blocking = self.agent.facts.firewall or self.network.dns.lan_status == "firewall"
+            is_urgent = is_blocking or not self.runtime.veths.is_ready
+            interval = FIREWALL_RECHECK_INTERVAL if is_urgent else FIREWALL_CHECK_INTERVAL
+            await asyncio.sleep(interval)
+            await self._check_firewall()
+
+    async def _check_firewall(self) -> None:
+        """Put new containers on Podman's network while a host firewall blocks Tutti's network."""
+        if self.runtime.veths.is_ready:
+            ruleset = await asyncio.to_thread(nft.list_ruleset)
+            blocker = firewalls.blocking_firewall(ruleset)
+            self.network.dns.is_lan_blocked = firewalls.drops_lan_dns(ruleset)
+            self.runtime.veths.is_blocked = firewalls.blocks_forwarding(blocker)
+            if blocker != self.agent.facts.firewall:
+                self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
+                self.report_due.set()

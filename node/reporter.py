@@ -1,0 +1,190 @@
+"""Builds the device's status, writes it to the status file, and reports it to the hub."""
+
+import asyncio
+import os
+from contextlib import suppress
+from typing import Any
+
+from msgspec import structs, to_builtins
+
+from edge.documents import Report
+from edge.errors import StoreError
+from edge.model import ReplicaStatus, VolumeStatus
+from edge.placement import volumes
+from edge.services import site_dns
+from netmesh.mesh import seconds_since_boot
+from node import status
+from node.containers.stored_volumes import StoredVolume
+from node.desired.report import build_report
+from node.desired.volume_inventory import VolumeInventory
+from node.services import DaemonParts, ServiceRegistry
+from node.upgrade import boot_counter
+
+REPORT_DEBOUNCE = 0.02
+"""Seconds that a status report is delayed, so that a burst of changes is sent together."""
+REPORT_RETRY_INTERVAL = 5.0
+
+
+class StatusReporter:
+    """Collects the status from the daemon's components and services."""
+
+    def __init__(self, daemon: DaemonParts, services: ServiceRegistry) -> None:
+        self.boot_number = 0
+        """Orders the reports, together with the sequence number. It is 0 until it is saved."""
+        self._sequence = 0
+        self._instance = os.urandom(8).hex()
+        self._daemon = daemon
+        self._agent = daemon.agent
+        self._hub = daemon.hub
+        self._services = services
+        self._boot_features = boot_counter.detect_features()
+        self._send_due = asyncio.Event()
+        self._volumes = VolumeInventory(
+            daemon.settings.state, self._list_volumes, self._reset_init_jobs
+        )
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._write_status_loop())
+            group.create_task(self._report_loop())
+
+    def count_start(self) -> bool:
+        """Increment the on-disk counter that orders status reports; return True once saved.
+
+        It is called at startup, and again if the disk was restored from a backup and the hub knows
+        a higher value. A failed write only delays status reports.
+        """
+        if self.boot_number <= self._hub.hub_boot_number:
+            try:
+                self.boot_number = self._agent.device.store.next_boot_number(
+                    self._hub.hub_boot_number
+                )
+            except StoreError as error:
+                self._agent.emit_event("failed", "store", str(error))
+        return self.boot_number > 0
+
+    def replica_statuses(self) -> tuple[ReplicaStatus, ...]:
+        """Return the status of every replica assigned to this device."""
+        statuses = self._daemon.failover.failover_loop.permits.annotate(
+            self._daemon.reconciler.statuses
+        )
+        statuses = self._daemon.reconciler.secrets.annotate(statuses)
+        for service in self._services.loaded():
+            statuses = service.annotate(statuses)
+        return (*statuses, *self._agent.intake.rejected_statuses(statuses))
+
+    def local_status(self) -> dict[str, Any]:
+        """Return what `edge-node status` shows."""
+        bundles = self._services.bundles.loaded
+        return status.build_status(self._agent, self._hub.state, self.replica_statuses()) | {
+            "pid": os.getpid(),
+            "site_view": self._daemon.failover.status(),
+            "trouble": self._agent.facts.trouble,
+            "firewall": self._agent.facts.firewall,
+            "problems": to_builtins(self._agent.problems.current()),
+            "bundle": bundles.status if bundles else {},
+            "upgrade": to_builtins(self._services.upgrade_status()),
+            "written_at": seconds_since_boot(),
+        }
+
+    async def build_report(self) -> Report | None:
+        """Return the next status report, or None while its counter cannot be saved."""
+        if not self.count_start():
+            return None
+        stored = await self._read_volumes()
+        self._daemon.host_checks.refresh_facts()
+        self._sequence += 1
+        report = build_report(
+            self._agent,
+            counter=(self.boot_number, self._sequence),
+            instance=self._instance,
+            address=self._hub.local_ip_address,
+            replicas=self.replica_statuses(),
+            neighbours=self._daemon.failover.failover_loop.neighbour_statuses(),
+            active_features=(
+                *site_dns.encode_status(self._daemon.network.dns.lan_status),
+                *self._daemon.failover.active_features(),
+                *self._boot_features,
+            ),
+            upgrade=self._services.upgrade_status(),
+        )
+        replication = self._services.replication.loaded
+        data = replication.coordinator.statuses() if replication else ()
+        return structs.replace(report, volumes=stored, data=data)
+
+    def report_volumes(self) -> None:
+        """Report the volumes again, because one may have been created or removed."""
+        self._volumes.invalidate()
+        if replication := self._services.replication.loaded:
+            replication.volumes.invalidate()
+            self._daemon.wakeup.site.set()
+        self._daemon.report_due.set()
+
+    async def _write_status_loop(self) -> None:
+        """Keep the status file up to date, independently of the hub connection."""
+        while True:
+            await self._wait_for_report(self._daemon.report_due, self._daemon.status_due)
+            await asyncio.sleep(REPORT_DEBOUNCE)
+            is_for_hub = self._daemon.report_due.is_set() or not self._daemon.status_due.is_set()
+            self._daemon.report_due.clear()
+            self._daemon.status_due.clear()
+            with suppress(OSError):  # the run folder is full; secrets matter more
+                status.write(self._daemon.settings.run, self.local_status())
+            self._services.wake("status")
+            if is_for_hub:
+                self._send_due.set()
+
+    async def _report_loop(self) -> None:
+        """Send a status report to the hub after every change, and periodically."""
+        while True:
+            await self._wait_for_report(self._send_due, self._hub.reconnected)
+            self._send_due.clear()
+            if self._hub.reconnected.is_set():
+                self._hub.reconnected.clear()
+                await self._hub.announce_online()
+            if not self._hub.is_connected:
+                await self._read_volumes()  # their history must include failovers without the hub
+            elif not await self._send_report():
+                await asyncio.sleep(REPORT_RETRY_INTERVAL)
+                self._send_due.set()
+            await self._hub.send_requested_documents()
+            await self._hub.send_events()
+
+    async def _wait_for_report(self, *events: asyncio.Event) -> None:
+        """Wait until something has changed, or until a periodic status report is due."""
+        waiting = [asyncio.ensure_future(event.wait()) for event in events]  # noqa: TID251
+        interval = self._daemon.settings.uplink_profile.report_every
+        try:
+            await asyncio.wait(waiting, timeout=interval, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in waiting:
+                task.cancel()
+
+    async def _send_report(self) -> bool:
+        report = await self.build_report()
+        return report is not None and await self._hub.send_report(report)
+
+    async def _list_volumes(self) -> tuple[StoredVolume, ...]:
+        return await self._daemon.runtime.volumes(self._agent.ledger.deployments.values())
+
+    async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
+        observed = self._agent.observed
+        secrets = self._agent.device.secret_versions()  # a seed may include secrets
+        return await self._volumes.read(
+            self._agent.ledger.deployments,
+            {slot: place.term for slot, place in self._agent.assigned.items()},
+            observed.containers,
+            activity=({each.id for each in observed.containers}, observed.statuses, secrets),
+            now=seconds_since_boot(),
+        )
+
+    def _reset_init_jobs(self, removed: VolumeStatus) -> None:
+        """Let the one-time jobs that populate a volume run again after that volume is removed."""
+        replication = self._services.replication.loaded
+        if replication and replication.coordinator.is_replacing(removed.deployment, removed.volume):
+            return  # a migration must not run again on data that an operator has just restored
+        deployment = self._agent.ledger.deployments.get(removed.deployment)
+        workloads = deployment.workloads if deployment else ()
+        for job in volumes.volume_init_jobs(workloads, removed.volume):
+            self._daemon.reconciler.runs.forget_job_runs(removed.deployment, job)

@@ -1,0 +1,334 @@
+"""The daemon's optional services: when each is needed, and how it is created.
+
+Every import inside a function saves memory on the devices that do not use that feature.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import TYPE_CHECKING, Any, Protocol
+
+from edge.blobs.stored_layers import StoredFile
+from edge.documents import Report
+from edge.documents.upgrades import Release, UpgradeStatus
+from edge.model import ReplicaStatus
+from netmesh.mesh import seconds_since_boot
+from node.bundles import context as bundle_context
+from node.containers.container_spec import HostSettings
+from node.containers.podman_runtime import PodmanRuntime
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.device import zstd_support
+from node.failover.service import FailoverService
+from node.host_checks import HostChecks
+from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
+from node.lazy_service import LazyService, OptionalService, WakeReason
+from node.network.manager import NetworkManager
+from node.reconcile.loop import Reconciler
+from node.replication import triggers as replication_triggers
+from node.settings import Settings
+from node.upgrade import triggers as upgrade_triggers
+from node.upgrade.exchange import Exchange
+from node.upgrade.triggers import UpdaterWatcher
+from node.uplink.hub_connection import HubConnection
+from node.uplink.hub_proxy import HubProxy
+
+if TYPE_CHECKING:
+    from node.bundles.service import BundleService
+    from node.images.sharing.service import SharingService
+    from node.logs.forwarding.service import LogForwarder
+    from node.reboot.coordinator import Coordinator
+    from node.remote.call import RemoteCall
+    from node.remote.dispatcher import CallDispatcher
+    from node.remote.stream import CallStream
+    from node.replication.calls import CopyCommands
+    from node.replication.service import ReplicationService
+    from node.upgrade.download import ReleaseDownloader
+    from node.upgrade.service import UpgradeService
+
+
+class StatusSource(Protocol):
+    """The part of `node.reporter.StatusReporter` that services use."""
+
+    def replica_statuses(self) -> tuple[ReplicaStatus, ...]: ...
+    def local_status(self) -> dict[str, Any]: ...
+    def report_volumes(self) -> None: ...
+    async def build_report(self) -> Report | None: ...
+
+
+class DaemonParts(Protocol):
+    """The components that every daemon has."""
+
+    settings: Settings
+    agent: Agent
+    wakeup: Wakeup
+    report_due: asyncio.Event
+    status_due: asyncio.Event
+    """Set after a change that concerns the status file, but not the hub."""
+    host: HostSettings
+    host_checks: HostChecks
+    runtime: PodmanRuntime
+    network: NetworkManager
+    failover: FailoverService
+    hub: HubConnection
+    hub_proxy: HubProxy
+    reconciler: Reconciler
+
+    @property
+    def reporter(self) -> StatusSource: ...
+    def handle_desired_change(self) -> None: ...
+
+
+class ServiceRegistry:
+    """Holds the optional services, and passes the daemon's events and requests to them."""
+
+    _tasks: asyncio.TaskGroup
+
+    def __init__(self, daemon: DaemonParts) -> None:
+        """Declare the services. The daemon's loops need not exist yet."""
+        agent = daemon.agent
+        self._daemon = daemon
+        self._started_at = seconds_since_boot()
+        self._exchange = Exchange(daemon.settings)
+        self._updater = UpdaterWatcher(agent, self._exchange, daemon.report_due.set)
+        self._checked_revision = -1
+        self.bundles = LazyService(
+            self._create_bundles,
+            is_needed=lambda: bundle_context.is_needed(agent, daemon.failover.mesh.view),
+            has_stored_state=(daemon.settings.state / bundle_context.STAGING_FOLDER).exists,
+            wakes_on=("status", "neighbours"),
+        )
+        self.upgrades = LazyService(
+            self._create_upgrades,
+            is_needed=self._updater.check_for_upgrade,
+            wakes_on=("startup", "status"),
+        )
+        self.replication = LazyService(
+            self._create_replication,
+            is_needed=self._needs_replication,
+            has_stored_state=lambda: daemon.failover.failover_loop.store.has_replication(),  # noqa: PLW0108 - created later
+            wakes_on=("failover",),
+        )
+        self.log_forwarding = LazyService(
+            self._create_log_forwarder,
+            is_needed=lambda: any(each.workload.logs_from for each in agent.replicas()),
+            has_stored_state=daemon.runtime.logs.has_collector_folders,
+            wakes_on=("container-start", "timer"),
+        )
+        self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
+        self.calls = LazyService(self._create_call_dispatcher)
+        self._all: list[LazyService[OptionalService]] = [
+            each for each in vars(self).values() if isinstance(each, LazyService)
+        ]
+
+    async def run(self) -> None:
+        """Run each service once it is loaded, until cancelled."""
+        async with asyncio.TaskGroup() as self._tasks:
+            for service in self._all:
+                self._tasks.create_task(service.run())
+            await upgrade_triggers.poll_after_startup(self.upgrades.wake)
+            await asyncio.Event().wait()  # remote calls add their tasks to the group
+
+    def wake(self, reason: WakeReason) -> None:
+        for service in self._all:
+            if reason in service.wakes_on:
+                service.wake()
+
+    def loaded(self) -> Iterator[OptionalService]:
+        return (each.loaded for each in self._all if each.loaded)
+
+    def handle_message(self, device: str, body: bytes) -> bool:
+        """Handle a neighbour's message; return False if it is for none of the services."""
+        if body.startswith(SHARING_PREFIX):
+            if not zstd_support.can_read_packs():
+                return True  # it cannot make them either
+            self.sharing.load()
+        return any(each.handle_message(device, body) for each in self.loaded())
+
+    async def accept(self, first: bytes, reader: asyncio.StreamReader, descriptor: int) -> None:
+        """Take over a neighbour's connection whose first byte was not that of TLS."""
+        if first == replication_triggers.CONNECTION_PREFIX:
+            self.replication.load().accept(descriptor)
+        elif self.sharing.loaded:  # otherwise nothing was offered
+            await self.sharing.loaded.accept(reader, descriptor)
+
+    def handle_local_request(self) -> None:
+        """Handle what `edge-node import` or `edge-node promote` has left for the daemon."""
+        run = self._daemon.settings.run
+        if (run / replication_triggers.PROMOTE_REQUEST_FILE).exists():
+            self._create_copy_commands().answer_local_promotion(run)
+        else:
+            self.bundles.load().wake()
+
+    def claim_download(self, claim: Claim) -> AbstractAsyncContextManager[Sequence[SourceConfig]]:
+        """Implement `ClaimHook`."""
+        if not self._daemon.failover.mesh.view.peers:
+            return nullcontext(())
+        return self.sharing.load().claim(claim)
+
+    def bundle_sources(self, image_key: str, reader: str = "") -> Sequence[SourceConfig]:
+        """Return the bundle if it has an image, and if the neighbour ``reader`` may read it."""
+        return self.bundles.loaded.sources(image_key, reader) if self.bundles.loaded else ()
+
+    def upgrade_status(self) -> UpgradeStatus | None:
+        """Return the status to report; None if the device has no updater."""
+        return self.upgrades.loaded.status if self.upgrades.loaded else self._updater.idle_status
+
+    def allows_network_fallback(self) -> bool:
+        """Return whether a new container may use Podman's network."""
+        return not self.upgrades.loaded or self.upgrades.loaded.allows_network_fallback()
+
+    def _create_bundles(self) -> "BundleService":
+        from node.bundles.service import BundleService
+
+        daemon = self._daemon
+        context = bundle_context.BundleContext(
+            agent=daemon.agent,
+            settings=daemon.settings,
+            mesh=daemon.failover.mesh,
+            statuses=daemon.reporter.replica_statuses,
+            build_report=daemon.reporter.build_report,
+            on_desired_change=daemon.handle_desired_change,
+            on_new_images=daemon.reconciler.puller.retry_failed_pulls,
+            on_status_change=daemon.status_due.set,
+        )
+        return BundleService(context)
+
+    def _create_upgrades(self) -> "UpgradeService":
+        from node.upgrade.context import UpgradeContext
+        from node.upgrade.service import UpgradeService
+
+        daemon = self._daemon
+        mesh = daemon.failover.mesh
+        context = UpgradeContext(
+            agent=daemon.agent,
+            exchange=self._exchange,
+            hub=daemon.hub,
+            downtime=self._create_upgrade_downtime,
+            downloader=self._create_release_downloader,
+            test_system=_test_system,
+            statuses=daemon.reporter.replica_statuses,
+            neighbours=lambda: sum(each.state == "alive" for each in mesh.view.peers.values()),
+            is_hub_proxy=lambda: daemon.hub_proxy.is_listening,
+            on_status_change=daemon.report_due.set,
+            clock=seconds_since_boot,
+        )
+        assert self._updater.record is not None  # noqa: S101 - or it would not be needed
+        return UpgradeService(context, self._updater.record, self._started_at)
+
+    def _create_upgrade_downtime(self) -> "Coordinator":
+        from node.reboot.coordinator import Coordinator
+
+        upgrade = self._daemon.agent.ledger.upgrade
+        return Coordinator(
+            failover=self._daemon.failover,
+            prober=self._daemon.reconciler.health_checks.prober,
+            purpose="upgrade",
+            request=str(upgrade.target if upgrade else 0),
+        )
+
+    def _create_release_downloader(self) -> "ReleaseDownloader":
+        from node.upgrade.download import ReleaseDownloader
+
+        return ReleaseDownloader(
+            exchange=self._exchange,
+            hubs=self._daemon.reconciler.puller.hubs,
+            claim=self.claim_download,
+            emit_event=self._daemon.agent.emit_event,
+        )
+
+    def _needs_replication(self) -> bool:
+        """Search the documents only after they have changed."""
+        ledger = self._daemon.agent.ledger
+        has_changed = ledger.revision != self._checked_revision
+        self._checked_revision = ledger.revision
+        return has_changed and replication_triggers.is_needed(ledger)
+
+    def _create_replication(self) -> "ReplicationService":
+        from node.replication.service import ReplicationService
+
+        daemon = self._daemon
+
+        def on_volumes_changed() -> None:
+            daemon.reporter.report_volumes()
+            daemon.wakeup.request_container_refresh()
+
+        loop = daemon.failover.failover_loop
+        service = ReplicationService(
+            loop, daemon.settings, lambda: daemon.hub.is_connected, on_volumes_changed
+        )
+        loop.data = service.coordinator
+        loop.wakeup.set()
+        return service
+
+    def _create_copy_commands(self) -> "CopyCommands":
+        from node.replication.calls import CopyCommands
+
+        return CopyCommands(self.replication.load())
+
+    def _create_log_forwarder(self) -> "LogForwarder":
+        from node.logs.forwarding.service import LogForwarder
+
+        daemon = self._daemon
+        return LogForwarder(
+            daemon.agent, daemon.host.logs, seconds_since_boot, daemon.report_due.set
+        )
+
+    def _create_sharing(self) -> "SharingService":
+        from node.images.sharing.service import SharingService
+
+        return SharingService(
+            self._daemon.agent,
+            self._daemon.failover.mesh,
+            lambda: self._daemon.host_checks.image_folder,
+            self.bundle_sources,
+            self._find_release_blobs,
+        )
+
+    def _find_release_blobs(self, release: Release) -> dict[str, StoredFile]:
+        from node.upgrade import local_blobs
+
+        return local_blobs.find_blobs(self._exchange, release)
+
+    def _create_call_dispatcher(self) -> "CallDispatcher":
+        from node.remote.call import HandlerContext
+        from node.remote.dispatcher import CallDispatcher
+
+        daemon = self._daemon
+        context = HandlerContext(
+            agent=daemon.agent,
+            runtime=daemon.runtime,
+            host=daemon.host,
+            podman=daemon.settings.podman,
+            status=daemon.reporter.local_status,
+            traffic=daemon.network,
+            runs=lambda: daemon.reconciler.runs,
+            reconciler=lambda: daemon.reconciler,
+            on_volumes_changed=daemon.reporter.report_volumes,
+            reboot=self._serve_reboot,
+            copies=self._create_copy_commands,
+            has_copies=lambda: self.replication.loaded is not None,
+            failure_log=self._exchange.failure_log,
+            pause_folder=daemon.settings.pause_folder,
+        )
+        return CallDispatcher(
+            context=context,
+            tasks=self._tasks,
+            publish=daemon.hub.publish_session_frame,
+            clock=seconds_since_boot,
+        )
+
+    async def _serve_reboot(self, call: "RemoteCall", stream: "CallStream") -> None:
+        from node.upgrade import reboot_call
+
+        def is_updater_busy() -> bool:
+            return self.upgrades.loaded is not None and self.upgrades.loaded.is_updater_busy
+
+        prober = self._daemon.reconciler.health_checks.prober
+        await reboot_call.serve(call, stream, self._daemon.failover, prober, is_updater_busy)
+
+
+async def _test_system(names: Collection[str] | None) -> dict[str, str]:
+    from node.upgrade import system_tests
+
+    return await asyncio.to_thread(system_tests.run_tests, names)
