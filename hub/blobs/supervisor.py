@@ -2,19 +2,19 @@
 
 import asyncio
 import itertools
-import sys
-from asyncio.subprocess import PIPE, Process
 from contextlib import suppress
 
 import msgspec
 
+from edge import workers
 from edge.api.blobs import UploadStatus
 from edge.errors import RequestError
+from edge.workers import Worker
 from hub.blobs import jobs
 from hub.blobs.jobs import Job, JobRequest, JobResult, MakeDelta
 from hub.blobs.store import BlobStore
 
-WORKER_COMMAND = (sys.executable, "-Pm", "hub.blobs.worker")
+WORKER_COMMAND = workers.python_command("hub.blobs.worker")
 IDLE_TIMEOUT = 300.0
 """Seconds until an idle worker exits. `edgectl deploy --watch` should find it running."""
 FAILED_DELTA_TIMEOUT = 300.0
@@ -71,37 +71,34 @@ class BlobWorker:
                 while self._pending:  # a job may arrive while an idle process exits
                     await self._run_process()
         finally:
-            pending, self._pending, self._outbox = self._pending, {}, asyncio.Queue()
+            pending = self._pending
+            self._pending = {}
+            self._outbox = asyncio.Queue()
             for number, future in pending.items():
                 future.set_result(JobResult(number, error=WORKER_EXITED))
 
     async def _run_process(self) -> None:
-        process = await asyncio.create_subprocess_exec(*WORKER_COMMAND, stdin=PIPE, stdout=PIPE)
-        sender = asyncio.create_task(self._send_jobs(process))  # noqa: TID251 - never fails
-        try:
-            await self._receive_results(process)
-        finally:
-            sender.cancel()
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+        async with await Worker.start(WORKER_COMMAND) as worker:
+            sender = asyncio.create_task(self._send_jobs(worker))  # noqa: TID251 - never fails
+            try:
+                await self._receive_results(worker)
+            finally:
+                sender.cancel()
 
-    async def _send_jobs(self, process: Process) -> None:
-        assert process.stdin is not None  # noqa: S101 - a pipe was requested
+    async def _send_jobs(self, worker: Worker) -> None:
         while True:
-            process.stdin.write(await self._outbox.get())
+            worker.stdin.write(await self._outbox.get())
 
-    async def _receive_results(self, process: Process) -> None:
+    async def _receive_results(self, worker: Worker) -> None:
         """Complete the jobs' futures, until the process has been idle for long enough."""
-        assert process.stdout is not None  # noqa: S101 - a pipe was requested
         while True:
             try:
                 async with asyncio.timeout(IDLE_TIMEOUT):
-                    prefix = await process.stdout.readexactly(jobs.LENGTH.size)
+                    prefix = await worker.stdout.readexactly(jobs.LENGTH.size)
             except TimeoutError:
                 if self._pending:
                     continue
                 return
-            body = await process.stdout.readexactly(int.from_bytes(prefix))
+            body = await worker.stdout.readexactly(int.from_bytes(prefix))
             result = msgspec.msgpack.decode(body, type=JobResult)
             self._pending.pop(result.number).set_result(result)

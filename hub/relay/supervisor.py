@@ -1,19 +1,19 @@
 """Runs the UDP relay process and sends it the ports that the site gateways use."""
 
 import asyncio
-import os
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 
 import msgspec
 
+from edge import workers
 from edge.documents import Plan
 from edge.events.details import EventFields
 from edge.trust import Ledger
+from edge.workers import Worker
 from hub.intake.writer import StateWriter
 
-RELAY_SERVER_COMMAND = (sys.executable, "-Pm", "hub.relay.server")
+RELAY_SERVER_COMMAND = workers.python_command("hub.relay.server")
 RESTART_DELAY = 5.0
 """Seconds before the relay is restarted after it exits."""
 
@@ -48,25 +48,15 @@ async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
 
 async def _run_process(writer: StateWriter) -> None:
     """Run the relay process until it exits; it also exits with the hub."""
-    process = await asyncio.create_subprocess_exec(
-        *RELAY_SERVER_COMMAND,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        env={**os.environ},
-    )
-    assert process.stdin is not None  # noqa: S101 - pipes were asked for
-    assert process.stdout is not None  # noqa: S101
+    worker = await Worker.start(RELAY_SERVER_COMMAND, exit_timeout=None)
     try:
-        async with asyncio.TaskGroup() as group:
-            sender = group.create_task(_send_ports(writer, process.stdin))
-            while line := await process.stdout.readline():
+        async with worker, asyncio.TaskGroup() as group:
+            sender = group.create_task(_send_ports(writer, worker.stdin))
+            while line := await worker.stdout.readline():
                 _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
-            await process.wait()
             sender.cancel()
     finally:
         _record_active_ports(writer, frozenset())
-        process.stdin.close()
-        await process.wait()
 
 
 async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:

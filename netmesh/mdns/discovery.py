@@ -22,9 +22,10 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from edge import names
+from edge import names, workers
 from edge.errors import ConfigError
 from edge.names import LABEL_MAX, FleetName
+from edge.workers import Worker
 from netmesh import addresses, netlink
 
 if TYPE_CHECKING:
@@ -80,22 +81,17 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot look for hubs of {fleet!r}: a fleet name has {names.NAME_RULE}")
-    process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-Pm", "netmesh.mdns.discovery", fleet, f"{within:g}"),
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
+    worker = await Worker.start(
+        workers.python_command("netmesh.mdns.discovery", fleet, f"{within:g}"),
+        environment={"PYTHONPATH": subprocess_pythonpath()},
         stderr=asyncio.subprocess.DEVNULL,
-        env={**os.environ, "PYTHONPATH": subprocess_pythonpath()},
     )
     try:
-        async with asyncio.timeout(within + START_TIMEOUT):
-            printed = await _output(process)
+        async with worker, asyncio.timeout(within + START_TIMEOUT):
+            printed = await worker.stdout.read(SUBPROCESS_OUTPUT_MAX)
+            await worker.process.wait()
     except TimeoutError:
         return ()
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
     return tuple(printed.decode("ascii", "replace").split())[:RESULTS_MAX]
 
 
@@ -200,14 +196,6 @@ async def _respond(announcement: HubAnnouncement, own: tuple[str, ...]) -> None:
             await (await responder.async_register_service(info, allow_name_change=True))
         while own_addresses() == own:  # noqa: ASYNC110 - there is no notification
             await asyncio.sleep(ADDRESS_POLL_INTERVAL)
-
-
-async def _output(process: asyncio.subprocess.Process) -> bytes:
-    if process.stdout is None:
-        return b""
-    printed = await process.stdout.read(SUBPROCESS_OUTPUT_MAX)
-    await process.wait()
-    return printed
 
 
 def _url(address: str, port: int) -> str:

@@ -11,18 +11,19 @@ Results are only addresses to try; the mesh's encryption establishes the identit
 """
 
 import asyncio
-import os
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 
 from msgspec import Struct
 
+from edge import workers
+from edge.workers import Worker
 from netmesh import addresses
 from netmesh.mdns import discovery
 from netmesh.view import Address, MeshView
 
+BROWSER_COMMAND = workers.python_command("netmesh.mdns.browser")
 FIRST_SEARCH_DURATION = 330.0  # seconds; longer than a later search and its pause
 SEARCH_DURATION, SEARCH_PAUSE_RANGE = 20.0, (180.0, 300.0)  # seconds
 SEARCH_START_DELAY = 2.0  # seconds; known addresses are tried first
@@ -103,55 +104,36 @@ class PeerDiscovery(Struct, kw_only=True):
 
     async def _search(self) -> None:
         try:
-            process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-Pm", "netmesh.mdns.browser"),
-                *(self.fleet, self.device, str(self.port)),
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
+            worker = await Worker.start(
+                (*BROWSER_COMMAND, self.fleet, self.device, str(self.port)),
+                environment={"PYTHONPATH": discovery.subprocess_pythonpath()},
                 stderr=asyncio.subprocess.DEVNULL,
-                limit=BROWSER_LINE_BYTES_MAX,
-                env={**os.environ, "PYTHONPATH": discovery.subprocess_pythonpath()},
+                line_max_bytes=BROWSER_LINE_BYTES_MAX,
+                exit_timeout=EXIT_TIMEOUT,
             )
         except OSError:  # out of memory or processes: try again later
             return
-        try:
-            await self._exchange(process)
-        finally:
-            await _stop(process)
+        async with worker:
+            await self._exchange(worker)
 
-    async def _exchange(self, process: asyncio.subprocess.Process) -> None:
+    async def _exchange(self, worker: Worker) -> None:
         """Send the missing peers' IDs to the mDNS subprocess, and read the addresses it finds."""
         async with asyncio.TaskGroup() as group:
-            reader = group.create_task(self._read_results(process))
+            reader = group.create_task(self._read_results(worker))
             sent: frozenset[str] = frozenset()
             while self._is_due() and not reader.done():
-                if sent != self.schedule.missing and process.stdin is not None:
+                if sent != self.schedule.missing:
                     sent = self.schedule.missing
-                    process.stdin.write(f"{' '.join(sorted(sent))}\n".encode())
+                    worker.stdin.write(f"{' '.join(sorted(sent))}\n".encode())
                 await asyncio.sleep(POLL_INTERVAL)
             reader.cancel()
 
-    async def _read_results(self, process: asyncio.subprocess.Process) -> None:
+    async def _read_results(self, worker: Worker) -> None:
         with suppress(ValueError, OSError):  # a line too long, a broken pipe
             for _ in range(BROWSER_OUTPUT_LINES_MAX):
-                line = await process.stdout.readline() if process.stdout else b""
+                line = await worker.stdout.readline()
                 if not line:
                     return
                 result = parse_discovered_peer_line(line)
                 if result is not None and result[0] in self.schedule.missing:
                     self.hint(*result)
-
-
-async def _stop(process: asyncio.subprocess.Process) -> None:
-    """Let the subprocess exit cleanly, and kill it if it does not."""
-    if process.stdin is not None:
-        process.stdin.close()
-    try:
-        async with asyncio.timeout(EXIT_TIMEOUT):
-            await process.wait()
-    except (TimeoutError, asyncio.CancelledError) as error:
-        with suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-        if isinstance(error, asyncio.CancelledError):
-            raise

@@ -23,9 +23,6 @@ from msgspec import Struct
 
 from edge import files
 
-EXIT_WITH_PARENT_WRAPPER = ("setpriv", "--pdeathsig", "KILL", "--")
-"""Prefix for a slow child process of the main thread, because systemd stops only the daemon."""
-
 
 def is_alive(pid: int, container_id: str) -> bool:
     """Return whether ``pid`` is running and belongs to that container.

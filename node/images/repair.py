@@ -7,25 +7,24 @@ corrupts every write causes only one pull a day.
 """
 
 import asyncio
-import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct, field
 
+from edge import workers
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers import written_files
 from node.containers.actions import Pull, Remove, Stop
-from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.containers.runtime import Runtime
 from node.device.state_files import StateFile, StateFolder
 from node.images.damage import ImageDamage
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller
 
-INTEGRITY_CHECK_COMMAND = (sys.executable, "-Pm", "node.images.damage")
+INTEGRITY_CHECK_COMMAND = workers.python_command("node.images.damage")
 MAX_HISTORY_FILE_BYTES = 64 * 1024  # bytes; each image has a hundred
 REPAIR_HISTORY_FILE = StateFile(
     "mended.json", dict[str, float], on_damage="ignore", max_bytes=MAX_HISTORY_FILE_BYTES
@@ -108,14 +107,9 @@ class ImageRepairer(Struct, kw_only=True):
 
     async def _check(self, image: str) -> ImageDamage:
         store = str(await self.runtime.image_folder())
-        process = await asyncio.create_subprocess_exec(
-            *EXIT_WITH_PARENT_WRAPPER,
-            *self.command,
-            store,
-            image.removeprefix(SHA256_PREFIX),
-            stdout=asyncio.subprocess.PIPE,
-        )
-        output, _ = await process.communicate()
+        image_id = image.removeprefix(SHA256_PREFIX)
+        command = (*workers.EXIT_WITH_PARENT_WRAPPER, *self.command, store, image_id)
+        output = (await workers.run_once(command)).output
         return msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
 
     def _check_ours(self, damage: ImageDamage) -> None:

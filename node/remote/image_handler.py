@@ -1,18 +1,13 @@
 """Handles ``image-out``: sends an image back, for a hub that has lost it."""
 
-import asyncio
-import sys
-from asyncio.subprocess import DEVNULL, PIPE
-from contextlib import suppress
-
+from edge import workers
 from edge.errors import StoreError, TrustError
 from edge.remote.bodies import ImageRequest
 from edge.remote.permission import RemoteCallTarget
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 
-EXPORT_COMMAND = (sys.executable, "-Pm", "node.images.export")
-READ_BYTES = 256 * 1024
+EXPORT_COMMAND = workers.python_command("node.images.export")
 
 
 async def send_image(call: RemoteCall, stream: CallStream) -> None:
@@ -23,29 +18,11 @@ async def send_image(call: RemoteCall, stream: CallStream) -> None:
         problem = "no revision on this device uses the image now, or it is outside your scope"
         raise TrustError("out-of-scope", problem)
     store = str(await call.context.runtime.image_folder())
-    process = await asyncio.create_subprocess_exec(
-        *EXPORT_COMMAND,
-        store,
-        call.context.podman,
-        request.image_id,
-        request.layer,
-        stdin=DEVNULL,
-        stdout=PIPE,
-        stderr=PIPE,
-    )
-    assert process.stdout is not None  # noqa: S101 - a pipe was requested
-    try:
-        while part := await process.stdout.read(READ_BYTES):
-            await stream.send(part)
-    except BaseException:
-        with suppress(ProcessLookupError):
-            process.kill()
-        raise
-    finally:
-        _, errors = await process.communicate()
-    if process.returncode:
-        problem = errors.decode(errors="replace").strip().rpartition("\n")[2]
-        raise StoreError(problem or f"the export ended with status {process.returncode}")
+    command = (*EXPORT_COMMAND, store, call.context.podman, request.image_id, request.layer)
+    result = await workers.run_once(command, capture_errors=True, on_output=stream.send)
+    if result.status:
+        problem = result.errors.rpartition("\n")[2]
+        raise StoreError(problem or f"the export ended with status {result.status}")
 
 
 def _workloads_using(call: RemoteCall, image_id: str) -> list[RemoteCallTarget]:

@@ -1,8 +1,6 @@
 """Brings the blobs of a release to this device, from a neighbour or from the hub."""
 
 import asyncio
-import sys
-from asyncio.subprocess import PIPE
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 
@@ -10,6 +8,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import workers
 from edge.blobs.image_index import Layer, sha256_digest
 from edge.disk_space import DISK_RESERVE
 from edge.documents.upgrades import Release
@@ -20,7 +19,7 @@ from node.upgrade import local_blobs
 from node.upgrade.download_job import DownloadJob
 from node.upgrade.exchange import Exchange
 
-DOWNLOAD_COMMAND = (sys.executable, "-Pm", "node.upgrade.download_process")
+DOWNLOAD_COMMAND = workers.python_command("node.upgrade.download_process")
 
 
 class ReleaseDownloader(Struct, kw_only=True):
@@ -72,19 +71,13 @@ class ReleaseDownloader(Struct, kw_only=True):
         await self._run(DownloadJob(image_id=image_id, sources=tuple(self.hubs())))
 
     async def _run(self, job: DownloadJob) -> None:
-        process = await asyncio.create_subprocess_exec(*DOWNLOAD_COMMAND, stdin=PIPE, stdout=PIPE)
-        try:
-            output, _ = await process.communicate(msgspec.json.encode(job))
-        finally:
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-        problem = f"the download process exited with status {process.returncode}"
-        for line in output.decode(errors="replace").splitlines():
+        result = await workers.run_once(DOWNLOAD_COMMAND, msgspec.json.encode(job))
+        problem = f"the download process exited with status {result.status}"
+        for line in result.output.decode(errors="replace").splitlines():
             kind, _, text = line.partition(" ")
             if kind == "error":
                 problem = text
             else:
                 self.emit_event(kind, job.image_id, text)
-        if process.returncode:
+        if result.status:
             raise TemporaryError(f"cannot download the release: {problem}")

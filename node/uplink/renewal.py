@@ -9,14 +9,12 @@ LAN, and fetches the fleet's newest signed key list from any hub of the fleet.
 """
 
 import asyncio
-import sys
 from contextlib import suppress
 
 from msgspec import Struct
 
-from edge import tls
+from edge import tls, workers
 from edge.errors import EdgeError
-from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.desired.agent import Agent
 from node.settings import Settings
 from node.uplink.hub_connection import HubConnection
@@ -83,19 +81,19 @@ class CertificateRenewer(Struct, kw_only=True):
     async def _renew(self) -> None:
         """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
-        command = [*EXIT_WITH_PARENT_WRAPPER, sys.executable, "-Pm", "node.cli", "renew"]
+        command = [*workers.EXIT_WITH_PARENT_WRAPPER, *workers.python_command("node.cli", "renew")]
         hub = self.link.proxy_url or self.settings.hub
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]
         try:
-            process = await asyncio.create_subprocess_exec(*command, stderr=asyncio.subprocess.PIPE)
+            result = await workers.run_once(command, capture_errors=True)
         except OSError as error:
             self.agent.emit_event("failed", "certificate", f"cannot renew it: {error}")
             return
-        _, stderr = await process.communicate()
-        if process.returncode:
-            text = stderr.decode(errors="replace").strip()
-            self.agent.emit_event("failed", "certificate", text.removeprefix("edge-node: "))
+        if result.status:
+            self.agent.emit_event(
+                "failed", "certificate", result.errors.removeprefix("edge-node: ")
+            )
         elif self._certificate() != before:
             self.agent.emit_event("renewed", "certificate", "new certificate in use")
             await self.link.reconnect()

@@ -17,7 +17,7 @@ from pathlib import Path
 from edge import files
 from edge.image.content.debian import BLOB_FILES
 from edge.image.package.debian import NODE_PACKAGE
-from node.images.sharing import process as sharing
+from node.images.sharing import service as sharing
 from node.upgrade import download
 from tests.bench import measure, packages, upgrade_inputs
 from tests.bench.measure import BenchFailed, Measurement, Report, Target

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -19,11 +20,12 @@ from edge.blobs.image_index import ImageIndex, Layer
 from edge.bundles import layout, writer
 from edge.errors import EdgeError, TemporaryError, WireError
 from edge.sealed_socket import SealedChannel
+from edge.workers import SocketWorker
 from node.images.sharing import channel, messages
 from node.images.sharing.client import NeighbourClient, TransferLimits
 from node.images.sharing.messages import Question
 from node.images.sharing.offers import OfferBook
-from node.images.sharing.process import PackServerProcess
+from node.images.sharing.service import SERVER_COMMAND
 from node.images.source_config import BundleSourceConfig, NeighbourSourceConfig
 from node.uplink.hub_proxy import HubProxy
 from tests.node.desired.test_agent import agent, folder
@@ -72,11 +74,12 @@ def free_port_pair() -> int:
 @asynccontextmanager
 async def serving(book: OfferBook, folder: Path) -> AsyncIterator[Callable[..., NeighbourClient]]:
     """Serve the offers; yield a function that returns a client for a new offer."""
-    server, port = PackServerProcess(), free_port_pair()
+    server = SocketWorker(SERVER_COMMAND)
+    port = free_port_pair()
 
     async def accept(reader, descriptor):
         if grant := book.redeem(await reader.readexactly(messages.TOKEN_BYTES)):
-            server.hand_over(descriptor, grant)
+            server.send(msgspec.msgpack.encode(grant), [descriptor])
 
     def connect(digest, **changes):
         offer = book.find_offer("n2", Question(1, digest, ""))
@@ -93,10 +96,9 @@ async def serving(book: OfferBook, folder: Path) -> AsyncIterator[Callable[..., 
         yield connect
     finally:
         proxy.cancel()
-        control = server.start()
-        control.shutdown(socket.SHUT_WR)  # the server exits with the daemon
-        while control.fileno() >= 0:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        server.disconnect()  # the server exits with the daemon
+        if server.process:
+            await asyncio.to_thread(server.process.wait)
 
 
 async def test_neighbour_copies_what_was_offered_and_nothing_else(box, images, folder):

@@ -245,10 +245,10 @@ async def open_site(hub: BlobHub, folder: Path, *devices: Device) -> AsyncIterat
 
 
 async def _stop_pack_server(device: SiteDevice) -> None:
-    if control := device.sharing._server._socket:  # noqa: SLF001
-        control.shutdown(socket.SHUT_WR)  # the server exits with the daemon
-        while control.fileno() >= 0:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    server = device.sharing._server  # noqa: SLF001
+    server.disconnect()  # the server exits with the daemon
+    if server.process:
+        await asyncio.to_thread(server.process.wait)
 
 
 def _free_port_pair() -> int:

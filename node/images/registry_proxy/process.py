@@ -1,12 +1,12 @@
 """Starts the registry proxy for the first pull, and stops it after the last."""
 
 import asyncio
-import os
-import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import cast
+from contextlib import suppress
 
+from edge import workers
+from edge.workers import Worker
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
     ProxyReply,
@@ -19,12 +19,10 @@ from node.images.registry_proxy.messages import (
     StopServingRequest,
 )
 
-PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
-PROXY_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1"}
-"""Otherwise glibc keeps the freed buffers of each of the proxy's threads."""
+PROXY_COMMAND = workers.python_command("node.images.registry_proxy.server")
+MESSAGE_MAX_BYTES = 16 * 1024 * 1024  # far more than the layer list of the largest manifest
 LINGER = 60.0
 """Seconds that the proxy stays after a pull for `edgectl deploy --watch`."""
-STDIN_FD = 0  # the file descriptor of standard input
 
 
 class RegistryProxyProcess:
@@ -50,12 +48,10 @@ class RegistryProxyProcess:
         self._open.add(request_id)
         async with self._starting:
             if self._process is None or self._process.exited.is_set():
-                _, self._process = await asyncio.get_running_loop().subprocess_exec(
-                    lambda: _Subprocess(self.on_warning),
-                    *self._command,
-                    stderr=None,
-                    env=os.environ | PROXY_ENVIRONMENT,
+                worker = await Worker.start(
+                    self._command, environment=workers.SINGLE_HEAP, line_max_bytes=MESSAGE_MAX_BYTES
                 )
+                self._process = _Subprocess(worker, self.on_warning)
 
     async def serve_layer(self, request: ServeLayerRequest) -> ProxyReply:
         """Ask for the manifest that adds one layer of an image that is being served."""
@@ -102,10 +98,11 @@ class RegistryProxyProcess:
             self._process = None
 
 
-class _Subprocess(asyncio.SubprocessProtocol):
-    """The pipes and state of one proxy process."""
+class _Subprocess:
+    """The requests and replies of one proxy process."""
 
-    def __init__(self, on_warning: Callable[[PullWarning], None]) -> None:
+    def __init__(self, worker: Worker, on_warning: Callable[[PullWarning], None]) -> None:
+        self._worker = worker
         self._on_warning = on_warning
         self.activity: Counter[str] = Counter()
         self.progress: dict[str, str] = {}
@@ -113,33 +110,32 @@ class _Subprocess(asyncio.SubprocessProtocol):
         self.errors: dict[str, PullError] = {}
         self._open: set[str] = set()
         self._waiting: dict[str, asyncio.Future[ProxyReply]] = {}
-        self._rest = b""
-        self._transport: asyncio.SubprocessTransport | None = None
+        self._reader = asyncio.create_task(self._read())  # noqa: TID251 - its end fails the requests
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.SubprocessTransport, transport)
+    async def _read(self) -> None:
+        try:
+            async with self._worker as worker:
+                with suppress(asyncio.IncompleteReadError):
+                    while True:
+                        self._handle_line(await worker.stdout.readuntil())
+                await worker.process.wait()
+        finally:
+            self.exited.set()
+            code = self._worker.process.returncode
+            problem = f"cannot pull images: the local registry proxy exited ({code})"
+            for request_id in self._open:
+                self._on_reply(PullError(id=request_id, problem=problem))
 
-    def pipe_data_received(self, _fd: int, data: bytes) -> None:
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        for line in lines:
-            message = messages.decode_message(line)
-            if isinstance(message, PullProgress):
-                self.activity[message.id] += message.has_new_data
-                if message.words:
-                    self.progress[message.id] = message.words
-            elif isinstance(message, PullWarning):
-                self._on_warning(message)
-            else:
-                self._on_reply(message)
-
-    def process_exited(self) -> None:
-        self.exited.set()
-        assert self._transport is not None  # noqa: S101 - it was made before
-        code = self._transport.get_returncode()
-        self._transport.close()
-        problem = f"cannot pull images: the local registry proxy exited ({code})"
-        for request_id in self._open:
-            self._on_reply(PullError(id=request_id, problem=problem))
+    def _handle_line(self, line: bytes) -> None:
+        message = messages.decode_message(line)
+        if isinstance(message, PullProgress):
+            self.activity[message.id] += message.has_new_data
+            if message.words:
+                self.progress[message.id] = message.words
+        elif isinstance(message, PullWarning):
+            self._on_warning(message)
+        else:
+            self._on_reply(message)
 
     async def ask(self, request: ServeImageRequest | ServeLayerRequest) -> ProxyReply:
         """Send a request and return the proxy's reply."""
@@ -161,15 +157,11 @@ class _Subprocess(asyncio.SubprocessProtocol):
         self._send(StopServingRequest(id=request_id))
 
     def _send(self, message: ProxyRequest) -> None:
-        self._input().write(messages.encode_message(message))
+        self._worker.stdin.write(messages.encode_message(message))
 
     def end(self) -> None:
         """Close the process's input, which makes it exit."""
-        self._input().close()
-
-    def _input(self) -> asyncio.WriteTransport:
-        assert self._transport is not None  # noqa: S101 - it was made before
-        return cast(asyncio.WriteTransport, self._transport.get_pipe_transport(STDIN_FD))
+        self._worker.stdin.close()
 
     def _on_reply(self, message: ProxyReply) -> None:
         if isinstance(message, PullError):

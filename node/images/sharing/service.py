@@ -7,19 +7,23 @@ from pathlib import Path
 from random import SystemRandom
 from typing import assert_never
 
-from edge import image_keys
+import msgspec
+
+from edge import image_keys, workers
 from edge.blobs.stored_layers import StoredFile
 from edge.documents.upgrades import Release
+from edge.workers import SocketWorker
 from netmesh.mesh import Mesh, seconds_since_boot
 from node.desired.agent import Agent
 from node.images.sharing import access, claims, messages
 from node.images.sharing.claims import ClaimEffect, ClaimTable, Proceed, SendMessage, WaitFor, Want
 from node.images.sharing.messages import Answer, CopyOffer
 from node.images.sharing.offers import OfferBook
-from node.images.sharing.process import PackServerProcess
 from node.images.source_config import SHARING_PREFIX, BundleLookup, Claim, NeighbourSourceConfig
 from node.lazy_service import OptionalService
 
+SERVER_COMMAND = workers.python_command("node.images.sharing.server")
+"""Runs the pack server, which exits by itself when idle."""
 SOURCES_MAX = 3
 """The most neighbours that one pull tries, which bounds the delay if they are all faulty."""
 NEW_PEER_GRACE = 3.0
@@ -47,7 +51,7 @@ class SharingService(OptionalService):
             bundles=bundles,
             release_files=self._release_files,
         )
-        self._server = PackServerProcess()
+        self._server = SocketWorker(SERVER_COMMAND)
         self._table = ClaimTable(
             me=mesh.device,
             neighbours=self._neighbours,
@@ -103,7 +107,7 @@ class SharingService(OptionalService):
     async def accept(self, reader: asyncio.StreamReader, descriptor: int) -> None:
         """Hand a connection to the pack server if it begins with a valid token."""
         if grant := self._offers.redeem(await reader.readexactly(messages.TOKEN_BYTES)):
-            self._server.hand_over(descriptor, grant)
+            self._server.send(msgspec.msgpack.encode(grant), [descriptor])
 
     def _perform(self, effects: Iterable[ClaimEffect]) -> None:
         for effect in effects:
@@ -112,7 +116,7 @@ class SharingService(OptionalService):
                     self._mesh.send_message(device, messages.encode(message))
                     if isinstance(message, Answer) and message.offer:
                         with suppress(OSError):  # starting now saves the neighbour a wait
-                            self._server.start()
+                            self._server.connect()
                 case WaitFor(number, device):
                     peer = self._mesh.view.peers.get(device)
                     name = peer.name if peer else device
