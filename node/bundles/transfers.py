@@ -10,7 +10,7 @@ from edge import envelope
 from edge.bundles.layout import DEVICE_FILE_MAX_BYTES
 from node.bundles import messages
 from node.bundles.messages import CHUNK_BYTES, FileChunk, FileKind, FileRequest
-from node.uplink.neighbours.sync_client import MAX_TRIES, REPLY_TIMEOUT, REQUEST_INTERVAL
+from node.uplink.neighbours.retries import RequestRetrier
 
 MAX_BYTES = {"report": envelope.ENVELOPE_MAX, "documents": DEVICE_FILE_MAX_BYTES}
 TIMEOUTS = {"report": 60.0, "documents": 600.0}
@@ -47,19 +47,22 @@ class FileTransfers(Struct, kw_only=True):
                     content += chunk
                     if len(chunk) < CHUNK_BYTES:
                         return bytes(content)
-                    await asyncio.sleep(REQUEST_INTERVAL)
         return b""
 
     async def _fetch_chunk(self, device: str, request: FileRequest) -> bytes:
         key = (device, request.kind, request.offset)
-        reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        reply: asyncio.Future[bytes] = loop.create_future()
         self._replies[key] = reply
+
+        def fail() -> None:
+            if not reply.done():
+                reply.set_exception(TimeoutError)
+
+        retrier = RequestRetrier(send=self.send, call_later=loop.call_later, on_timeout=fail)
         try:
-            for _ in range(MAX_TRIES):
-                self.send(device, messages.encode(request))
-                await asyncio.wait([reply], timeout=REPLY_TIMEOUT)
-                if reply.done():
-                    return reply.result()
-            raise TimeoutError
+            retrier.start(device, messages.encode(request), is_first=not request.offset)
+            return await reply
         finally:
+            retrier.stop()
             del self._replies[key]

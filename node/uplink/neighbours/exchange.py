@@ -14,7 +14,8 @@ from typing import Protocol
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.uplink.neighbours import messages, sync_server
-from node.uplink.neighbours.messages import ChunkRequest, VersionsReply, VersionsRequest
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, VersionsReply, VersionsRequest
+from node.uplink.neighbours.retries import RequestRetrier
 from node.uplink.neighbours.sync_client import OutgoingRequest, SyncClient
 
 
@@ -42,18 +43,24 @@ class DocumentSync:
     on_bundle: Callable[[bytes], None]
     """Receives each fetched batch of signed documents."""
     _client: SyncClient = field(init=False)
+    _retrier: RequestRetrier = field(init=False)
     _served: tuple[tuple[str, tuple[int, ...]], bytes] | None = None
     """The documents that a neighbour is downloading, cached between chunks."""
 
     def __post_init__(self) -> None:
         self._client = SyncClient(rng=self.rng, held=self._stored_versions)
+        self._retrier = RequestRetrier(
+            send=self.mesh.send_message, call_later=self.call_later, on_timeout=self._client.give_up
+        )
 
     def start_sync_if_due(self, *, has_hub: bool) -> None:
         """Start a sync round if one is due; called every few seconds."""
         self._served = None
         peers = self.mesh.view.peers.values()
         alive = [each.device for each in peers if each.state == "alive"]
-        self._send(self._client.start_sync_round(alive, self.clock(), has_hub=has_hub))
+        self._send(
+            self._client.start_sync_round(alive, self.clock(), has_hub=has_hub), is_first=True
+        )
 
     def handle_message(self, device: str, body: bytes) -> bool:
         """Handle a neighbour's message; return False if it is not a sync message."""
@@ -71,7 +78,7 @@ class DocumentSync:
                 chunk = sync_server.build_chunk_reply(message, self._bundle_for(device, message))
                 self.mesh.send_message(device, messages.encode(chunk))
             case _:
-                self._on_reply(self._client.handle_reply(device, message, self.clock()))
+                self._on_reply(device, message)
         return True
 
     def _stored_versions(self) -> messages.DocumentVersions:
@@ -88,27 +95,20 @@ class DocumentSync:
             self._served = (key, sync_server.build_document_batch(request, ledger, envelopes))
         return self._served[1]
 
-    def _on_reply(self, bundle: bytes) -> None:
+    def _on_reply(self, device: str, reply: VersionsReply | ChunkReply) -> None:
         """Deliver the documents fetched from a neighbour, and continue syncing."""
+        request = self._client.request
+        bundle = self._client.handle_reply(device, reply)
+        if self._client.request is request:
+            return  # a duplicate, or not the reply to the open request
+        self._retrier.stop()
+        self._send(self._client.next_request_to_send(self.clock()), is_first=False)
         if bundle:
             self.on_bundle(bundle)
-        if self._client.is_busy:
-            self._wake()
-        elif bundle:
-            self.start_sync_if_due(has_hub=False)
+            if not self._client.is_busy:
+                self.start_sync_if_due(has_hub=False)
 
-    def _send(self, outgoing: OutgoingRequest | None) -> None:
+    def _send(self, outgoing: OutgoingRequest | None, *, is_first: bool) -> None:
         if outgoing is not None:
             device, request = outgoing
-            self.mesh.send_message(device, messages.encode(request))
-            self._wake()
-
-    def _wake(self) -> None:
-        """Set a timer for the next sync request; it does nothing if the request is rescheduled."""
-        at = self._client.wake_at
-
-        def poll() -> None:
-            if self._client.wake_at == at:
-                self._send(self._client.next_request_to_send(self.clock()))
-
-        self.call_later(max(0.0, at - self.clock()), poll)
+            self._retrier.start(device, messages.encode(request), is_first=is_first)

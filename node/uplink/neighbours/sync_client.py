@@ -1,6 +1,6 @@
 """The pure state machine that fetches newer signed documents from one neighbour at a time.
 
-One request is open at a time, and is repeated until it is answered. A neighbour that does not
+One request is open at a time, which the caller repeats (`retries`). A neighbour that does not
 answer, perhaps because it runs an older release, is skipped for a while. Fetched documents are
 verified like those from the broker.
 """
@@ -22,11 +22,6 @@ Devices sync even while connected, because the hub may have outdated documents.
 """
 SYNC_ROUND_TIMEOUT = 300.0
 """Seconds after which a sync with one neighbour is abandoned, so that another can be tried."""
-REPLY_TIMEOUT = 1.0
-"""Seconds before a request is repeated."""
-MAX_TRIES = 4
-REQUEST_INTERVAL = 0.02
-"""Seconds between sync requests, to stay below a peer's limit of 150 datagrams per second."""
 NO_DEADLINE = float("inf")
 OutgoingRequest = tuple[str, VersionsRequest | ChunkRequest]
 
@@ -36,16 +31,14 @@ class SyncClient(Struct, kw_only=True):
 
     rng: Random
     held: Callable[[], messages.DocumentVersions]
-    wake_at: float = NO_DEADLINE
-    """When to call `next_request_to_send` again."""
+    request: VersionsRequest | ChunkRequest | None = None
+    """The request that awaits its reply."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""
     _asked: messages.DocumentVersions = ()
     _asked_at: float = -NO_DEADLINE
     _ends_at: float = NO_DEADLINE
-    _request: VersionsRequest | ChunkRequest | None = None
-    _tries: int = 0
     _number: int = 0
     _pages: list[messages.DocumentVersions] = field(default_factory=list)
     _wanted: list[str] = field(default_factory=list)
@@ -55,7 +48,7 @@ class SyncClient(Struct, kw_only=True):
     @property
     def is_busy(self) -> bool:
         """Return whether a request to a neighbour is awaiting its reply."""
-        return self._request is not None
+        return self.request is not None
 
     def start_sync_round(
         self, neighbours: Iterable[str], now: float, *, has_hub: bool = False
@@ -84,21 +77,23 @@ class SyncClient(Struct, kw_only=True):
         self._wanted = []
         self._content.clear()
         self._ask_next()
-        return self._send(now)
+        return self.next_request_to_send(now)
 
     def next_request_to_send(self, now: float) -> OutgoingRequest | None:
-        """Return the request to send or repeat; give up after too many tries."""
-        if self._tries == MAX_TRIES or now >= self._ends_at:
-            self._silent.add(self._peer)
-            self._request = None
-            self._asked_at = -NO_DEADLINE
-            self.wake_at = NO_DEADLINE
-            return None
-        return self._send(now)
+        """Return the open request; give up if the sync has taken too long."""
+        if self.request and now >= self._ends_at:
+            self.give_up()
+        return (self._peer, self.request) if self.request else None
 
-    def handle_reply(self, device: str, answer: VersionsReply | ChunkReply, now: float) -> bytes:
+    def give_up(self) -> None:
+        """End the sync, so that the next one starts soon and with another neighbour."""
+        self._silent.add(self._peer)
+        self.request = None
+        self._asked_at = -NO_DEADLINE
+
+    def handle_reply(self, device: str, answer: VersionsReply | ChunkReply) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
-        request = self._request
+        request = self.request
         bundle = b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
@@ -111,7 +106,6 @@ class SyncClient(Struct, kw_only=True):
         else:
             return b""
         self._ask_next()
-        self.wake_at = now + REQUEST_INTERVAL if self._request else NO_DEADLINE
         return bundle
 
     def _add(self, request: ChunkRequest, chunk: ChunkReply) -> bytes:
@@ -131,20 +125,12 @@ class SyncClient(Struct, kw_only=True):
 
     def _ask_next(self) -> None:
         """Choose the next request to the neighbour, or None when the sync is complete."""
-        self._number = self._number + 1
-        self._tries = 0
+        self._number += 1
         if self._pages:
-            self._request = VersionsRequest(self._number, self._pages.pop(0))
+            self.request = VersionsRequest(self._number, self._pages.pop(0))
         elif self._wanted:
             stream = self._wanted[0]
             above = dict(self._asked)[stream]
-            self._request = ChunkRequest(self._number, stream, above, len(self._content))
+            self.request = ChunkRequest(self._number, stream, above, len(self._content))
         else:
-            self._request = None
-
-    def _send(self, now: float) -> OutgoingRequest | None:
-        if self._request is None:
-            return None
-        self._tries += 1
-        self.wake_at = now + REPLY_TIMEOUT
-        return self._peer, self._request
+            self.request = None

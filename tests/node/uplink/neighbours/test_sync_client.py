@@ -30,23 +30,23 @@ def comparing() -> SyncClient:
 def fetching() -> SyncClient:
     """Return a client that is fetching the trust stream, which is verified first."""
     client = comparing()
-    client.handle_reply("d-2", VersionsReply(1, ("deployment/web", "trust")), 0.0)
+    client.handle_reply("d-2", VersionsReply(1, ("deployment/web", "trust")))
     assert client.next_request_to_send(0.1) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     return client
 
 
 def test_chunks_are_assembled_into_a_bundle():
     client = fetching()
-    assert client.handle_reply("d-2", ChunkReply(2, MARK, FULL), 0.2) == b""
+    assert client.handle_reply("d-2", ChunkReply(2, MARK, FULL)) == b""
     assert client.next_request_to_send(0.3) == ("d-2", ChunkRequest(3, "trust", (1,), len(FULL)))
-    assert client.handle_reply("d-2", ChunkReply(3, MARK, b"y"), 0.4) == FULL + b"y"
+    assert client.handle_reply("d-2", ChunkReply(3, MARK, b"y")) == FULL + b"y"
     assert client.next_request_to_send(0.5) == ("d-2", ChunkRequest(4, "deployment/web", (1,), 0))
 
 
 def test_changed_bundle_restarts_the_download():
     client = fetching()
-    client.handle_reply("d-2", ChunkReply(2, MARK, FULL), 0.2)
-    assert client.handle_reply("d-2", ChunkReply(3, OTHER, b"y"), 0.4) == b""
+    client.handle_reply("d-2", ChunkReply(2, MARK, FULL))
+    assert client.handle_reply("d-2", ChunkReply(3, OTHER, b"y")) == b""
     assert client.next_request_to_send(0.5) == ("d-2", ChunkRequest(4, "trust", (1,), 0))
 
 
@@ -57,16 +57,17 @@ def test_ignores_unexpected_replies():
         ("d-2", ChunkReply(1, MARK, b"y")),
         ("d-2", VersionsReply(2, ("deployment/web",))),
     ):
-        assert client.handle_reply(device, answer, 0.2) == b""
+        assert client.handle_reply(device, answer) == b""
     assert client.next_request_to_send(1.2) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     client = comparing()
-    client.handle_reply("d-2", VersionsReply(1, ("secret/web/key/d-2", "?")), 0.1)
+    client.handle_reply("d-2", VersionsReply(1, ("secret/web/key/d-2", "?")))
     assert not client.is_busy
 
 
 def test_endless_sender_is_cut_off_by_size_and_timeout():
-    client, now, number = fetching(), 0.2, 2
-    while not (bundle := client.handle_reply("d-2", ChunkReply(number, MARK, FULL), now)):
+    client = fetching()
+    number = 2
+    while not (bundle := client.handle_reply("d-2", ChunkReply(number, MARK, FULL))):
         number += 1
     assert len(bundle) == envelope.BUNDLE_MAX
     assert client.next_request_to_send(SYNC_ROUND_TIMEOUT) is None
@@ -81,7 +82,7 @@ def test_new_documents_trigger_another_round_without_a_hub():
     versions = [VERSIONS]
     client = SyncClient(rng=Random(1), held=lambda: versions[0])
     client.start_sync_round(["d-2"], 0.0)
-    client.handle_reply("d-2", VersionsReply(1, ()), 0.1)
+    client.handle_reply("d-2", VersionsReply(1, ()))
     assert client.start_sync_round(["d-2"], SYNC_INTERVAL - 1) is None
     versions[0] = (*VERSIONS, ("plan/home", (1, 1, 1)))
     assert client.start_sync_round(["d-2"], SYNC_INTERVAL - 1, has_hub=True) is None
