@@ -135,7 +135,8 @@ def compute_changes(  # noqa: PLR0913 - four are flags
 def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> bool:
     """Return whether an online device is still updating to an unchanged revision."""
     replicas = (row for row in rows.replicas if row.deployment == draft.plan.name)
-    if draft.plan.is_new_version or not any(row.revision < row.wanted for row in replicas):
+    is_settled = all(row.healthy and row.revision >= draft.deployment.version for row in replicas)
+    if draft.plan.is_new_version or is_settled:
         return False
     rollout, _ = fleet.hub.get_rollout_status(draft.plan.name)
     if (
@@ -144,12 +145,12 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
         or rollout_status.is_paused_by_operator(rollout)
     ):
         return False
-    outdated = outcome.outdated_replicas(rollout)
+    updating = outcome.updating_replicas(rollout)
     window = draft.deployment.rollout.window if draft.deployment.rollout else None
-    if window is None:
-        return bool(outdated)
+    if window is None or any(each.version == rollout.version for each in updating):
+        return bool(updating)
     # A device that receives its assignment too late waits for the next window, without a reason.
-    return any(each.reason or windows.is_open(window, fleet.now(), each.node) for each in outdated)
+    return any(each.reason or windows.is_open(window, fleet.now(), each.node) for each in updating)
 
 
 def _pruned(fleet: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:

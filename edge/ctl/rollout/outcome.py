@@ -25,6 +25,7 @@ from edge.rollout_status import (
 )
 from edge.text_utils import join_truncated
 
+STARTUP_STATES = frozenset({"pulling", "stopping", "starting"})
 DEFAULT_FAILURE_REASON = "a replica failed"
 
 
@@ -106,10 +107,29 @@ def _is_restarting(rollout: RolloutView) -> bool:
 
 
 def _is_catching_up(rollout: RolloutView) -> bool:
-    """Return whether a finished rollout has outdated replicas, and no failure to report first."""
+    """Return whether a finished rollout has updating replicas, and no failure to report first."""
     if rollout.phase != "done" or rollout.stranded or stuck_replicas_problem(rollout):
         return False
-    return bool(outdated_replicas(rollout))
+    return bool(updating_replicas(rollout))
+
+
+def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
+    """Return the online replicas that are on their way to the revision, but do not serve it yet.
+
+    A device reports the new revision as soon as it begins to pull the image. During one replica's
+    bake time, the next may be waiting for its turn, with the old revision still assigned.
+    """
+    failed = {each.node for each in failed_replicas(rollout)}
+    online = [each for each in rollout.units if each.online and each.node not in failed]
+    unproved = [each for each in online if each.wanted == rollout.version and not each.proved]
+    starting = [
+        each
+        for each in unproved
+        if not each.healthy and (rollout.fallback or each.state in STARTUP_STATES)
+    ]
+    has_queue = unproved and rollout.fallback and rollout.phase in {"rolling", "done"}
+    queued = [each for each in online if has_queue and 0 < each.wanted < rollout.version]
+    return (*outdated_replicas(rollout), *starting, *queued)
 
 
 def outdated_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:

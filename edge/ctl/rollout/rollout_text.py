@@ -14,12 +14,10 @@ from edge.api.deployments import Revision
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout import control
-from edge.ctl.rollout.outcome import failed_replicas, outdated_replicas
+from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
-from edge.rollout_status import (
-    is_paused_by_operator,
-)
+from edge.rollout_status import is_paused_by_operator
 from edge.text_utils import join_truncated
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
@@ -227,8 +225,8 @@ def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special
         return "failed"
     if remaining := rollout.nodes_not_rolled_back:
         return f"{rollout.phase}, but is still on {join_truncated(remaining)}"
-    if rollout.phase in {"done", "idle"} and (outdated := outdated_replicas(rollout)):
-        return f"is not running yet on {join_truncated(sorted({each.node for each in outdated}))}"
+    if rollout.phase in {"done", "idle"} and (updating := updating_replicas(rollout)):
+        return f"is not running yet on {join_truncated(sorted({each.node for each in updating}))}"
     if rollout.phase == "done" and not all(each.node for each in rollout.units):
         return "has unscheduled replicas"
     return PHASE_LABELS.get(rollout.phase, rollout.phase)

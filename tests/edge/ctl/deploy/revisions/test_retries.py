@@ -147,3 +147,30 @@ def test_an_old_revision_on_an_online_device_is_unfinished(online):
     assert changeset.is_unfinished(fleet, draft, rows) == online
     text = " ".join(rollout_text.progress_log_lines(rollout))
     assert ("done" not in text) == ("no space" in text) == online
+
+
+def is_awaited_by_apply(rollout):
+    fleet = SimpleNamespace(hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")))
+    plan = SimpleNamespace(name=REPLICA.deployment, is_new_version=False)
+    replicas = tuple(
+        replace(REPLICA, revision=each.version, wanted=each.wanted, healthy=each.healthy)
+        for each in rollout.units
+    )
+    rows = FleetStatus(nodes=(), replicas=replicas)
+    return changeset.is_unfinished(fleet, SimpleNamespace(deployment=WEB, plan=plan), rows)
+
+
+@pytest.mark.parametrize("state", ["pulling", "stopping", "starting"])
+def test_a_replica_that_reports_the_revision_but_does_not_serve_it_is_awaited(state):
+    late = proved(2, proved=False, healthy=False, state=state)
+    rollout = rollout_view(proved(1), late, phase="done")
+    assert deploy(rollout).state == "running"
+    assert is_awaited_by_apply(rollout)
+    assert is_awaited_by_apply(replace(rollout, phase="idle", fallback=0))
+
+
+@pytest.mark.parametrize("phase", ["rolling", "done"])
+def test_a_replica_that_waits_for_anothers_bake_time_is_awaited(phase):
+    rollout = rollout_view(proved(1), proved(2, proved=False), unit(3), phase=phase)
+    assert deploy(rollout).state == "running"
+    assert is_awaited_by_apply(rollout)
