@@ -17,7 +17,7 @@ from msgspec import Meta
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
 from edge.model.replication import Replicate
-from edge.model.value import INFORMATIONAL
+from edge.model.value import INFORMATIONAL, KEEPS_CONTAINER
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
 from edge.names import (
@@ -335,24 +335,24 @@ class Workload(Value, frozen=True):
 
     name: Name
     image: Image
-    replicas: Annotated[int, Meta(ge=0, le=10_000)] = 0
+    replicas: Annotated[int, Meta(ge=0, le=10_000), KEEPS_CONTAINER] = 0
     """The number of replicas in the fleet; 0 when ``every`` is set."""
-    every: Annotated[Short, Since(8, values=("site",))] = ""
+    every: Annotated[Short, Since(8, values=("site",)), KEEPS_CONTAINER] = ""
     """Runs one replica per device or site, instead of a fixed number.
 
     ``key=value`` selects every device with that label, ``*`` all devices, and ``site`` one device
     at each site.
     """
-    failover: Failover = "none"
+    failover: Annotated[Failover, KEEPS_CONTAINER] = "none"
     rejoin: Rejoin = "keep_longest"
     """Which instance of a replica keeps running when its old device returns after a failover."""
     lease: Annotated[float, Meta(ge=3, le=3600)] = 8.0
     """Seconds for which an at-most-once (``strict``) replica may run without a lease renewal."""
-    require: Labels = {}
+    require: Annotated[Labels, KEEPS_CONTAINER] = {}
     """Labels that a device must have to run the workload, like a Kubernetes nodeSelector."""
-    prefer: Labels = {}
+    prefer: Annotated[Labels, KEEPS_CONTAINER] = {}
     """Labels that make a device preferred (soft affinity)."""
-    sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
+    sites: Annotated[tuple[Name, ...], Meta(max_length=256), KEEPS_CONTAINER] = ()
     """The sites at which the workload may run; empty means any."""
     command: Words = ()
     entrypoint: Words = ()
@@ -371,7 +371,7 @@ class Workload(Value, frozen=True):
     (``$TOKEN``) that provides it in the container, or a file of a seed (``config:passwd``)."""
     resources: Resources = Resources()
     security: Security = Security()
-    health: Health | None = None
+    health: Annotated[Health | None, KEEPS_CONTAINER] = None
     init: bool = True
     """Whether the container has an init process that reaps zombies and forwards signals."""
     stop_signal: Short = ""
@@ -396,17 +396,21 @@ class Workload(Value, frozen=True):
     telemetry: Annotated[bool, Since(5)] = False
     """Whether the workload may publish custom metrics over a socket in its container."""
     serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
-    aliases: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8), Since(11, length=16)] = ()
+    aliases: Annotated[
+        tuple[Short, ...], Meta(max_length=64), Since(8), Since(11, length=16), KEEPS_CONTAINER
+    ] = ()
     """Additional DNS names of the workload, valid within its deployment."""
-    networks: Annotated[tuple[Short, ...], Meta(max_length=256), Since(11)] = ()
+    networks: Annotated[tuple[Short, ...], Meta(max_length=256), Since(11), KEEPS_CONTAINER] = ()
     """The deployment's networks that the workload is on; see `edge.services.policy`."""
     network_from: Annotated[Short, Since(11)] = ""
     """The workload whose network namespace this one joins; `network` is then ``none``."""
-    internal: Annotated[bool, Since(11)] = False
+    internal: Annotated[bool, Since(11), KEEPS_CONTAINER] = False
     """Whether the container may connect only to other workloads, and not to the outside."""
-    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
+    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6), KEEPS_CONTAINER] = ()
     """Workloads of other deployments that this one may connect to, such as ``shop/db``."""
-    accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
+    accepts: Annotated[
+        tuple[ServiceName, ...], Meta(max_length=256), Since(6), KEEPS_CONTAINER
+    ] = ()
     """Workloads of other deployments that may connect to this one, such as ``reports/daily``."""
     files: Annotated[dict[Text, FileText], Meta(max_length=64), Since(7)] = {}
     """Config files, as path in the container → content. They are not encrypted."""
@@ -414,11 +418,11 @@ class Workload(Value, frozen=True):
     """The signal sent to the container when its config files change; "" recreates it instead."""
     values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
     """The device labels whose values replace ``@{label}`` placeholders in `env` and `files`."""
-    publish: Annotated[Publish, Since(6)] = "node"
+    publish: Annotated[Publish, Since(6), KEEPS_CONTAINER] = "node"
     """Where the ports are published: on each replica's device, or on all devices of its site."""
-    reach: Annotated[Reach, Since(6)] = "site"
+    reach: Annotated[Reach, Since(6), KEEPS_CONTAINER] = "site"
     """From where other workloads may connect to this one: its own site, or the whole fleet."""
-    load_balancing: Annotated[LoadBalancing, Since(11)] = "auto"
+    load_balancing: Annotated[LoadBalancing, Since(11), KEEPS_CONTAINER] = "auto"
     """Whether callers prefer a replica on their own device; ``auto`` does unless autoscaled."""
     run: Annotated[Run | None, Since(8)] = None
     """The job settings; None for a long-running workload."""
@@ -428,11 +432,12 @@ class Workload(Value, frozen=True):
         Since(8),
         Since(11, text=":started", called="NAME:started in needs"),
         Since(11, text=":optional", called="NAME:optional in needs"),
+        KEEPS_CONTAINER,
     ] = ()
     """The workloads of the same deployment that this one waits for before it starts."""
-    hours: Annotated[Hours | None, Since(8)] = None
+    hours: Annotated[Hours | None, Since(8), KEEPS_CONTAINER] = None
     """When the workload runs; None means always."""
-    scale: Annotated[Scale | None, Since(9)] = None
+    scale: Annotated[Scale | None, Since(9), KEEPS_CONTAINER] = None
     """The autoscaling settings; if they are set, `replicas` is the minimum count."""
     disk: Annotated[Image | None, Since(9)] = None
     """A virtual machine's boot disk; `image` is then the QEMU image."""
@@ -444,15 +449,17 @@ class Workload(Value, frozen=True):
     """``local`` gives the container a copy of the device's /etc/localtime."""
     seeds: Annotated[dict[Name, Folder], Meta(max_length=64), Since(11)] = {}
     """Volume name → its initial contents, whichever workload of the deployment creates it."""
-    busy: Annotated[Busy | None, Since(11)] = None
-    replicate: Annotated[Replicate | None, Since(11)] = None
-    deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16), Since(11)] = ()
+    busy: Annotated[Busy | None, Since(11), KEEPS_CONTAINER] = None
+    replicate: Annotated[Replicate | None, Since(11), KEEPS_CONTAINER] = None
+    deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16), Since(11), KEEPS_CONTAINER] = ()
     """The names of the deploy keys that may change `image` within its repository."""
-    deploy_key_uploads: Annotated[bool, Since(11)] = False
+    deploy_key_uploads: Annotated[bool, Since(11), KEEPS_CONTAINER] = False
     """Whether those keys may upload that image to the hub."""
     logs_from: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
     """Workloads whose logs this one collects; see `edge.services.log_policy`."""
-    logs_to: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    logs_to: Annotated[
+        tuple[ServiceName, ...], Meta(max_length=256), Since(11), KEEPS_CONTAINER
+    ] = ()
     """Workloads of other deployments that may collect this one's logs."""
 
     @property

@@ -40,3 +40,8 @@ INFORMATIONAL = "informational"
 
 Releases from 0.2.0 on skip unknown fields in a report, so it is omitted only for 0.1.0.
 """
+KEEPS_CONTAINER = "keeps container"
+"""Marks a field of `Workload` that can change without recreating the containers.
+
+Devices identify a container by its other fields, so never add or remove this on a released field.
+"""

@@ -1,21 +1,27 @@
 """Decides whether a new revision has to recreate a workload's containers.
 
-These settings do not affect the container: replica count, placement, health probes,
-storage quota, network policy, dependencies, job schedule and seeds.
+Any change does, unless the model marks the field with `KEEPS_CONTAINER`, or `container_spec` drops
+the part that changed.
 """
 
 import msgspec
 
 from edge import secret_files, virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
+from edge.model.value import KEEPS_CONTAINER
 
-_FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
-UNLIMITED: Resources = _FIELDS["resources"].default
+PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
+_DEFAULTS = Workload(name="", image=PLACEHOLDER_IMAGE)
+_IGNORED_FIELDS = {
+    name: getattr(_DEFAULTS, name)
+    for name, annotation in Workload.__annotations__.items()
+    if KEEPS_CONTAINER in getattr(annotation, "__metadata__", ())
+}
+UNLIMITED = _DEFAULTS.resources
 """The default resource limits, as the very object that `Workload` uses as its default.
 
 msgspec omits only that object when encoding, and containers are identified by their encoded spec.
 """
-PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 
 
 def can_keep_container(old: Workload, new: Workload) -> bool:
@@ -47,33 +53,11 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
     """
     spec = msgspec.structs.replace(
         secret_files.without_seeds(workload),
-        replicas=0,
-        scale=None,
-        every="",
-        failover="none",
-        require={},
-        prefer={},
-        sites=(),
-        health=None,
-        busy=None,
-        replicate=None,
-        deploy_keys=(),
-        deploy_key_uploads=False,
-        takers=0,
+        **_IGNORED_FIELDS,
+        takers=0,  # not the default, and part of the digests of existing containers
         serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
-        aliases=(),
-        networks=(),
-        internal=False,
-        calls=(),
-        accepts=(),
         logs_from=("*",) if workload.logs_from else (),  # the mount is the same for any list
-        logs_to=(),
-        publish="node",
-        reach="site",
-        load_balancing="auto",
         run=Run() if workload.run else None,
-        needs=(),
-        hours=None,
         # With `reload`, new file contents go into the existing container.
         files=dict.fromkeys(workload.files, "") if workload.reload else workload.files,
         resources=_creation_limits(workload.resources),

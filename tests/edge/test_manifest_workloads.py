@@ -6,7 +6,8 @@ import pytest
 from edge import manifest
 from edge.documents import schemas
 from edge.errors import ManifestError
-from edge.manifest import workloads
+from edge.manifest import readers, workloads
+from edge.manifest.workload_fields import WORKLOAD_FIELDS
 from edge.model import Port, Scale, Ulimit, Workload
 
 
@@ -178,7 +179,7 @@ def test_number_in_the_environment_gets_advice() -> None:
     assert (error.path, 'write "80"' in error.problem) == ("workload.app.env.PORT", True)
 
 
-@pytest.mark.parametrize("name", sorted(workloads.RESERVED_ENV))
+@pytest.mark.parametrize("name", sorted(readers.RESERVED_ENV))
 def test_rejects_a_reserved_variable(name: str) -> None:
     error = refusal(f'env = {{ {name} = "1" }}')
     assert (error.path, error.line) == (f"workload.app.env.{name}", 4)
@@ -335,3 +336,7 @@ def test_rejects_a_privileged_port_for_a_function() -> None:
     error = refusal('run = { http = 8095 }\nports = [8095, "443:8095"]')
     assert (error.path, error.line) == ("workload.app.ports[1]", 5)
     assert '"8080:8095"' in str(error)
+
+
+def test_the_field_table_has_every_field_of_the_model() -> None:
+    assert WORKLOAD_FIELDS.keys() == {*Workload.__struct_fields__, "qemu", "build", "via_hub"}

@@ -29,7 +29,7 @@ from edge.ctl.waiting.deploy import RevisionStep, ScaleDown, deploy_steps
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
-from edge.manifest.workloads import REPLICAS_MAX
+from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
 from edge.text_utils import join_truncated
 

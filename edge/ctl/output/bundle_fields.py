@@ -8,10 +8,19 @@ from collections.abc import Mapping
 
 from edge.ctl.output import scrub
 from edge.ctl.output.scrub import MappingRedactionRule, Rule, TextRedactionRule
+from edge.manifest import declarations, workload_fields
+from edge.manifest.declarations import Disclosure
 
 FREE_TEXT = TextRedactionRule()
 PLAIN_MAPPING = MappingRedactionRule(scrub.keep_plain_value)
 """The rule that keeps a mapping of names to plain values, such as labels or counters."""
+RULES_BY_DISCLOSURE = {
+    "nothing": scrub.redact_whole_value,
+    "value": scrub.keep_plain_value,
+    "keys": scrub.keep_only_mapping_keys,
+    "program": scrub.keep_only_program_name,
+    "origin": scrub.keep_only_url_origin,
+}
 
 
 def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
@@ -19,59 +28,16 @@ def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
     return dict.fromkeys(kept.split(), scrub.keep_plain_value) | others
 
 
+def _rule_for(disclosure: Disclosure) -> Rule:
+    if isinstance(disclosure, str):
+        return RULES_BY_DISCLOSURE[disclosure]
+    rules = {key: _rule_for(each) for key, each in disclosure.items()}
+    return MappingRedactionRule(rules["*"]) if "*" in rules else rules
+
+
 PORT_FIELDS = _fields("host container protocol address")
 JOB_FIELDS = _fields("next_at run outcome ended_at took done_at turn failures")
-IMAGE_FIELDS = _fields(
-    "reference digest tag on_hub", platforms=_fields("architecture manifest image_id")
-)
-WORKLOAD_FIELDS = _fields(
-    """name replicas every failover rejoin lease sites user working_folder network
-    devices init stop_signal stop_after takers shm_size groups hostname telemetry
-    aliases calls accepts reload values publish reach needs load_balancing
-    deploy_keys deploy_key_uploads logs_from logs_to""",
-    image=IMAGE_FIELDS,
-    disk=IMAGE_FIELDS,
-    require=PLAIN_MAPPING,
-    prefer=PLAIN_MAPPING,
-    command=scrub.keep_only_program_name,
-    entrypoint=scrub.keep_only_program_name,
-    env=scrub.keep_only_mapping_keys,
-    secrets=scrub.keep_only_mapping_keys,
-    files=scrub.keep_only_mapping_keys,
-    mounts=scrub.keep_only_mapping_keys,
-    permissions=MappingRedactionRule(_fields("mode uid gid")),
-    timezone=scrub.keep_plain_value,
-    seeds=scrub.keep_only_mapping_keys,
-    ports=PORT_FIELDS,
-    volumes=_fields("source target read_only size create"),
-    resources=_fields("memory cpus pids ephemeral_storage"),
-    security=_fields("capabilities root_capabilities privileges seccomp read_only"),
-    health=_fields(
-        "tcp every timeout start_period fail_after restart start_interval from_image",
-        http=scrub.keep_only_url_origin,
-        command=scrub.keep_only_program_name,
-    ),
-    busy=_fields(
-        "tcp timeout at_most", http=scrub.keep_only_url_origin, command=scrub.keep_only_program_name
-    ),
-    replicate=_fields("every copies failover_after max_lag"),
-    tmpfs=_fields("target size mode exec"),
-    ulimits=MappingRedactionRule(_fields("soft hard")),
-    sysctls=PLAIN_MAPPING,
-    hosts=PLAIN_MAPPING,
-    log=_fields("keep size"),
-    serves=_fields("port protocol"),
-    networks=scrub.keep_plain_value,
-    network_from=scrub.keep_plain_value,
-    internal=scrub.keep_plain_value,
-    run=_fields(
-        "at zone spread late called http retries timeout http_private "
-        "methods password_secret ca_file",
-        topic=scrub.keep_only_url_origin,
-    ),
-    hours=_fields("opens lasts zone"),
-    scale=_fields("max cpu"),
-)
+WORKLOAD_FIELDS = _rule_for(declarations.disclosures(workload_fields.WORKLOAD_FIELDS))
 DEPLOYMENT_FIELDS = _fields(
     "type fleet name version issued_at parent scope fallback set together",
     workloads=WORKLOAD_FIELDS,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from edge.ctl.compose.models import APPEND_TO_LIST_MARKER, ManifestField, Notice, Translation
-from edge.manifest import converters, mounts, scalars, sections, workloads
+from edge.manifest import converters, mounts, readers, scalars, sections
 from edge.manifest.line_numbers import KeyPath
 from edge.model import SIGNALS
 
@@ -27,7 +27,7 @@ NAME_PARSERS: Mapping[str, Callable[[object], str]] = {
 }
 """The names that Docker does not validate. A service runs without an invalid one."""
 MAXIMUMS: Mapping[KeyPath, float] = {
-    ("stop_after",): workloads.STOP_TIMEOUT_RANGE[1],
+    ("stop_after",): readers.STOP_TIMEOUT_RANGE[1],
     ("health", "every"): sections.PROBE_INTERVAL_RANGE[1],
     ("health", "timeout"): sections.PROBE_TIMEOUT_RANGE[1],
     ("health", "start_period"): sections.START_PERIOD_RANGE[1],
