@@ -27,6 +27,7 @@ from edge.ctl.output import exits
 from edge.errors import ManifestError
 from edge.networkfile import Ethernet, NetworkFile, Wifi
 from hub.api import openapi
+from hub.api.routes import ROUTE_GROUPS
 from node.containers import container_spec
 from tests.support.replicas import HOST, a_replica
 
@@ -147,7 +148,7 @@ def _fields(what: str, shape: type[Any]) -> Iterator[str]:
 
 
 def _http() -> Iterator[str]:
-    described = openapi.openapi_document("")
+    described = openapi.openapi_document(ROUTE_GROUPS, "")
     schemas = described["components"]["schemas"]
     for path, verbs in described["paths"].items():
         for verb, what in verbs.items():

@@ -18,6 +18,10 @@ from edge.errors import RequestError
 from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.api import requests
+from hub.api.openapi import (
+    Route,
+)
+from hub.api.permissions import Access
 from hub.api.requests import HTTP_BAD_REQUEST, HTTP_CONFLICT, HTTP_FORBIDDEN
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
@@ -37,12 +41,20 @@ class DashboardLinkRoutes(Struct):
     _url: str
     """The dashboard's public URL, or "" if it is disabled."""
 
+    @Route("GET /v1/links", Access.VIEW, "Read-only dashboard links", Links)
     async def list(self, _request: Request) -> Response:
-        """List the valid dashboard share links."""
         rows = links.share_link_rows(self._retained_links(), self._writer.state.ledger)
         now = self._writer.clock()
         return requests.as_json(Links(links=tuple(row for row in rows if row.ends_at > now)))
 
+    @Route(
+        "POST /v1/links",
+        Access.OPERATOR,
+        "Create a dashboard link",
+        LinkMade,
+        body=LinkWish,
+        errors=(400, 409, 413),
+    )
     async def create(self, request: Request) -> Response:
         """Create a dashboard share link. Its URL is returned only in this response."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
@@ -66,6 +78,7 @@ class DashboardLinkRoutes(Struct):
         url = f"{self._url}{SHARE_LINK_PATH_PREFIX}{secret}"
         return requests.as_json(LinkMade(url=url, ends_at=link.ends_at))
 
+    @Route("DELETE /v1/links/{name}", Access.OPERATOR, "Revoke a dashboard link", Links)
     async def revoke(self, request: Request) -> Response:
         """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
@@ -131,14 +144,20 @@ class CertificateRoutes(Struct):
 
     writer: StateWriter
 
+    @Route("GET /v1/certificates", Access.VIEW, "Read-only MQTT certificates", Certificates)
     async def list(self, _request: Request) -> Response:
-        """List the read-only MQTT certificates."""
         async with self.writer.committed_state() as state:
             now = self.writer.clock()
             rows = state.viewers.rows(state.issued, state.ledger, now)
             expired = state.viewers.expired_rows(state.issued, state.ledger, now)
         return requests.as_json(Certificates(certificates=rows, expired=expired))
 
+    @Route(
+        "DELETE /v1/certificates/{name}",
+        Access.OPERATOR,
+        "Revoke all read-only MQTT certificates with this name",
+        Certificates,
+    )
     async def revoke(self, request: Request) -> Response:
         """Revoke all read-only MQTT certificates that have the given name; idempotent."""
         writer = self.writer

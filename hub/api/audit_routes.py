@@ -9,9 +9,14 @@ from starlette.responses import Response
 
 from edge.api.audit import AuditPage
 from edge.errors import StoreError
-from edge.names import is_name
+from edge.names import Counter, is_name
 from edge.units import HOUR
 from hub.api import requests
+from hub.api.openapi import (
+    Route,
+    query_param,
+)
+from hub.api.permissions import Access
 from hub.store.database_thread import DatabaseThread
 
 
@@ -21,8 +26,17 @@ class AuditRoutes:
 
     database: DatabaseThread
 
+    @Route(
+        "GET /v1/audit",
+        Access.VIEW,
+        "One page of the audit log, oldest first; the client must verify the signatures",
+        AuditPage,
+        parameters=[
+            query_param("after", Counter, "only entries after this ID"),
+            query_param("deployment", str, "only entries of this deployment"),
+        ],
+    )
     async def list(self, request: Request) -> Response:
-        """Return one page of the audit log."""
         after = requests.get_int_query_param(request, "after", 0)
         deployment = requests.get_query_param(request, "deployment")
         if deployment and not is_name(deployment):

@@ -15,12 +15,27 @@ from starlette.types import Message, Receive, Scope, Send
 
 from edge import decoding
 from edge.api import blobs as api
-from edge.api.blobs import BlobQuery, FollowerReport, LeaderImages
+from edge.api.blobs import (
+    BlobQuery,
+    BlobQueryResult,
+    Digest,
+    FollowerReport,
+    ImageStore,
+    LeaderImages,
+    UploadStatus,
+)
 from edge.blobs import image_index
 from edge.errors import RequestError
+from edge.names import Counter
 from edge.units import GIB, MIB
 from hub.api import requests
 from hub.api.blob_maintenance import StoreMaintenance
+from hub.api.openapi import (
+    Raw,
+    Route,
+    query_param,
+)
+from hub.api.permissions import Access
 from hub.blobs import access, downloads, releases
 from hub.blobs.downloads import PackBody
 from hub.blobs.jobs import StoreIndex, StorePieces
@@ -40,6 +55,9 @@ DELTA_WAIT = 20.0
 """Seconds that a download request waits for a delta, before the hub returns 202."""
 DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
 """Concurrent downloads, in total and per device or operator. Other requests must still fit."""
+BINARY = Raw("success", BINARY_MEDIA_TYPE)
+DELTA_PENDING = {HTTP_ACCEPTED: {"description": "a delta is being made; ask again"}}
+FIRST_PIECE_PARAM = query_param("first_piece", Counter, "the number of the piece after the header")
 BodyT = TypeVar("BodyT")
 
 
@@ -55,8 +73,15 @@ class BlobRoutes:
         self._bodies = ResourceQuota(total_max=64 * MIB, sender_max=32 * MIB)
         self._downloads = ResourceQuota(total_max=DOWNLOADS_MAX, sender_max=CALLER_DOWNLOADS_MAX)
 
+    @Route(
+        "POST /v1/blobs/query",
+        Access.UPLOAD,
+        "Find stored images and blobs",
+        BlobQueryResult,
+        body=BlobQuery,
+        errors=(400, 413),
+    )
     async def query(self, request: Request) -> Response:
-        """Return which of the given images and blobs the hub has."""
         query = await self._read_json(request, BlobQuery, QUERY_MAX_BYTES)
         scope = self._scope(request)
         maintenance = self.maintenance
@@ -72,10 +97,25 @@ class BlobRoutes:
             result = replace(result, single_copy=tuple(single), replicating=is_replicating)
         return requests.as_json(result)
 
+    @Route(
+        "GET /v1/images",
+        Access.VIEW,
+        "The stored and the missing images, and how full the store is",
+        ImageStore,
+    )
     async def list_images(self, request: Request) -> Response:
         """Return the stored and the missing images of the operator's scope."""
         return requests.as_json(await self.maintenance.describe(self._scope(request)))
 
+    @Route(
+        "POST /v1/blobs/followers",
+        Access.OPERATOR,
+        "For follower hubs: wait for images",
+        LeaderImages,
+        body=FollowerReport,
+        errors=(400,),
+        admits_devices=True,
+    )
     async def report_follower(self, request: Request) -> Response:
         """Record which images a follower hub has, and return those of this hub."""
         if request.state.device != api.FOLLOWER_LOGIN:
@@ -83,6 +123,18 @@ class BlobRoutes:
         report = await self._read_json(request, FollowerReport, api.UPLOAD_BODY_MAX_BYTES)
         return requests.as_json(LeaderImages(images=await self.maintenance.answer_follower(report)))
 
+    @Route(
+        "PUT /v1/blobs/{digest}",
+        Access.UPLOAD,
+        "Upload up to 16 pieces of a layer as a pack, which may be a delta against stored blobs",
+        UploadStatus,
+        body=BINARY,
+        parameters=[
+            query_param("size", Counter, "the layer's uncompressed bytes") | {"required": True},
+            FIRST_PIECE_PARAM,
+        ],
+        errors=(400, 408, 409, 413, 507),
+    )
     async def put_blob(self, request: Request) -> Response:
         """Add pieces to an upload; the last ones store the blob if its digest is correct."""
         digest = _digest(request.path_params["digest"])
@@ -103,8 +155,15 @@ class BlobRoutes:
             ),
         )
 
+    @Route(
+        "PUT /v1/images/{digest}",
+        Access.UPLOAD,
+        "Store an image whose layers have all been uploaded",
+        UploadStatus,
+        body=BINARY,
+        errors=(400, 408, 409, 413, 507),
+    )
     async def put_index(self, request: Request) -> Response:
-        """Store an image whose layers are all there."""
         image_id = _digest(request.path_params["digest"])
         scope = self._scope(request)
         response = await self._upload(
@@ -117,8 +176,15 @@ class BlobRoutes:
         self.maintenance.is_due.set()
         return response
 
+    @Route(
+        "GET /v1/images/{digest}",
+        Access.UPLOAD,
+        "An image's configuration and layer sizes, as zstd-compressed MessagePack",
+        BINARY,
+        other_responses=DELTA_PENDING,
+        admits_devices=True,
+    )
     async def get_index(self, request: Request) -> Response:
-        """Return an image's compressed index."""
         image_id = _digest(request.path_params["digest"])
         key = request.state.restricted  # a release compares the VOLUME paths of the old image
         if not (key and access.is_releasable_image(self._writer.state, key, image_id)):
@@ -131,8 +197,22 @@ class BlobRoutes:
             raise _no_image_error(image_id) from error
         return Response(index, media_type=BINARY_MEDIA_TYPE)
 
+    @Route(
+        "GET /v1/blobs/{digest}",
+        Access.OPERATOR,
+        "Download a layer as the smallest pack for the offered bases",
+        BINARY,
+        other_responses=DELTA_PENDING,
+        parameters=[
+            query_param("image", Digest, "the ID of an image with this layer") | {"required": True},
+            query_param(
+                "bases", str, "the first 16 digits of each diff ID of the reader, comma-separated"
+            ),
+            FIRST_PIECE_PARAM,
+        ],
+        admits_devices=True,
+    )
     async def get_blob(self, request: Request) -> Response:
-        """Return the smallest pack of a layer for the offered bases, or 202 while it is made."""
         store = self._store
         scope = self._scope(request)
         digest = _digest(request.path_params["digest"])

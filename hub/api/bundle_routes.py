@@ -8,11 +8,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from edge import decoding
-from edge.api.bundles import ImportedReport, ReportFile
+from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.bundles import reports
 from edge.errors import RequestError
 from edge.text_utils import join_truncated
 from hub.api import bundle_rows, requests
+from hub.api.openapi import (
+    Route,
+)
+from hub.api.permissions import Access
 from hub.fleet import devices
 from hub.fleet.rate_limits import ResourceQuota
 from hub.intake.writer import StateWriter
@@ -27,8 +31,14 @@ class BundleRoutes(Struct):
     writer: StateWriter
     bodies: ResourceQuota
 
+    @Route(
+        "POST /v1/sites/{name}/bundle",
+        Access.OPERATOR,
+        "Sign a site's assignments ahead, and return the documents for its offline bundle",
+        SiteExport,
+        errors=(404, 409),
+    )
     async def export_site(self, request: Request) -> Response:
-        """Sign a site's assignments ahead, and return each device's documents."""
         writer = self.writer
         site = request.path_params["name"][:63]
         state = writer.state
@@ -54,6 +64,14 @@ class BundleRoutes(Struct):
         writer.emit_event("assigned", site, text, site=site, operator=operator.name)
         return requests.as_json(bundle_rows.site_export(writer.state, included, excluded))
 
+    @Route(
+        "POST /v1/reports",
+        Access.OPERATOR,
+        "Import a status report that an offline bundle carried back",
+        ImportedReport,
+        body=ReportFile,
+        errors=(400, 413),
+    )
     async def import_report(self, request: Request) -> Response:
         """Decrypt, verify and store a device's status report."""
         with self.bodies.reserve(requests.client_rate_limit_key(request)) as hold:

@@ -17,9 +17,16 @@ from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.documents import schemas
 from edge.errors import RequestError, WireError
+from edge.names import Counter
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
 from hub.api import requests
+from hub.api.openapi import (
+    LONG_POLL_LIMIT_TEXT,
+    Route,
+    query_param,
+)
+from hub.api.permissions import Access
 from hub.api.polling import LongPoller
 from hub.api.requests import HTTP_CONFLICT
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
@@ -28,6 +35,7 @@ from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
 REQUEST_BODY_MAX_BYTES = 512 * 1024  # bytes: several of the largest frames, in base64
+CALL_ERRORS = (400, 404, 409)  # 409: the device is offline or too old
 REMOTE_CALL_MIN_SCHEMA = 5
 """The oldest protocol schema version in which devices support remote calls (exec, logs, cp)."""
 AUDIT_CHECK_MIN_SCHEMA = 11
@@ -44,6 +52,14 @@ class RemoteCallRoutes:
     poll: LongPoller
     bodies: ResourceQuota
 
+    @Route(
+        "POST /v1/nodes/{name}/calls",
+        Access.OPERATOR,
+        "Send the end-to-end encrypted data of a remote call to a device",
+        Passed,
+        body=Outbound,
+        errors=CALL_ERRORS,
+    )
     async def send_frames(self, request: Request) -> Response:
         """Forward a remote call's data frames to a device; the first frame opens the call."""
         node = request.path_params["name"]
@@ -61,8 +77,18 @@ class RemoteCallRoutes:
                 await self.writer.calls.to_devices.put(outgoing)
         return requests.as_json(Passed(frames=len(decoded)))
 
+    @Route(
+        "GET /v1/nodes/{name}/calls/{call}",
+        Access.OPERATOR,
+        "Receive a device's replies to a remote call (logs, exec, cp)",
+        Inbound,
+        parameters=[
+            query_param("after", Counter, "only frames after this sequence number"),
+            query_param("wait", float, f"seconds to wait for more frames, {LONG_POLL_LIMIT_TEXT}"),
+        ],
+        errors=CALL_ERRORS,
+    )
     async def receive_frames(self, request: Request) -> Response:
-        """Return the device's new replies to a remote call, long-polling if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.get_int_query_param(request, "after", 0)
         loop = asyncio.get_running_loop()

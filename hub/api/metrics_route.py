@@ -13,6 +13,11 @@ from starlette.responses import Response
 from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
 from hub.api import requests, rows
+from hub.api.openapi import (
+    Raw,
+    Route,
+)
+from hub.api.permissions import Access
 from hub.api.requests import HTTP_UNAUTHORISED
 from hub.fleet import replication
 from hub.intake.writer import StateWriter
@@ -31,8 +36,14 @@ class MetricsRoutes(Struct):
     _version: str
     _admit: Callable[[Request], object]
 
+    @Route(
+        "GET /metrics",
+        Access.METRICS_TOKEN,
+        "Fleet metrics for Prometheus",
+        Raw("metrics in Prometheus' text format", "text/plain", {"type": "string"}),
+        errors=(401,),
+    )
     async def scrape(self, request: Request) -> Response:
-        """Return the metrics if the request has a valid token."""
         token = requests.bearer_token(request)
         ledger = self._writer.state.ledger
         revoked = self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY)
@@ -43,8 +54,13 @@ class MetricsRoutes(Struct):
         exposition = await self._exposition()
         return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
+    @Route(
+        "GET /v1/integrations/revoked",
+        Access.VIEW,
+        "Integrations whose metrics token has been revoked",
+        RevokedIntegrations,
+    )
     async def list_revoked(self, _request: Request) -> Response:
-        """List the enabled monitoring integrations whose `/metrics` token has been revoked."""
         ledger = self._writer.state.ledger
         revoked = self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY)
         names = tokens.revoked_integration_names(ledger, revoked)

@@ -1,6 +1,6 @@
 """The handlers of the hub's API: one endpoint accepts signed documents, the rest are views.
 
-`hub.api.openapi.ROUTES` lists the routes with their handlers, and docs/reference/protocol.md
+Each handler declares its path, access and description with `@Route`, and docs/reference/protocol.md
 explains them. This module decides nothing: `hub.intake.writer` verifies posted documents and
 `hub.api.rows` builds the responses.
 
@@ -17,9 +17,8 @@ import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from operator import attrgetter
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from msgspec import Struct
 from starlette.applications import Starlette
@@ -28,15 +27,18 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import FileResponse, Response
 
 from edge import envelope
-from edge.api.deployments import Deployments, RolloutRow
+from edge.api.alerts import Alerts
+from edge.api.broker import BrokerChecks
+from edge.api.cost import Costs
+from edge.api.deployments import Deployments, Revision, RolloutRow, Status
 from edge.api.hub import Challenge, Counters, Events, Hubs, HubWord, Packages, Results, Token
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
-from edge.api.telemetry import Figures
+from edge.api.telemetry import Figures, Telemetry
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import schemas
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import RequestError, StoreError
-from edge.names import is_name
+from edge.names import Counter, is_name
 from edge.rate_limit import RateLimit
 from edge.runs.history import RUN_EVENT_KIND
 from edge.units import DAY
@@ -56,6 +58,17 @@ from hub.api.blob_routes import BlobRoutes
 from hub.api.bundle_routes import BundleRoutes
 from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
+from hub.api.openapi import (
+    LONG_POLL_LIMIT_TEXT,
+    BundleSchema,
+    EnvelopeSchema,
+    Raw,
+    Route,
+    header_param,
+    json_response,
+    query_param,
+)
+from hub.api.permissions import Access
 from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON_MEDIA_TYPE
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions
@@ -74,7 +87,8 @@ RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 It is high enough for 100 devices behind one router to enrol at once, and to retry after a power
 cut.
 """
-TOTAL_BODY_BYTES_MAX, CLIENT_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
+TOTAL_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX
+CLIENT_BODY_BYTES_MAX = 16 * envelope.BUNDLE_MAX
 """Bytes of request bodies in memory, in total and per address.
 
 A body may arrive slowly, and `edgectl` sends one at a time.
@@ -83,6 +97,8 @@ LOGIN_BODY_MAX_BYTES = 16 * 1024  # bytes of a signed challenge
 PAGE_SIZE_MAX = 1000  # devices or events in one response
 REVISION_MAX_DIGITS = 16
 SESSION_TOKEN_BYTES = 32
+CURSOR_PARAM = query_param("after", str, "pagination cursor: start after this name")
+LIMIT_PARAM = query_param("limit", Counter, "maximum number of devices")
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 SourceT = TypeVar("SourceT")
@@ -139,16 +155,21 @@ class Api:
                 Exception: requests.handle_internal_error,
             }
         )
-        for (method, path, handler), operation in openapi.ROUTES.items():
-            endpoint = attrgetter(handler)(self)
-            if operation.get("security") == openapi.SESSION_AUTH:
-                endpoint = self.require_session(endpoint, handler)
-            elif operation.get("security") == openapi.DEVICE_OR_SESSION_AUTH:
-                endpoint = self._require_device_or_session(endpoint, handler)
-            self.app.router.add_route(path, endpoint, methods=[method])
+        for group in (self, *vars(self).values()):
+            if type(group) in ROUTE_GROUPS:
+                self._add_routes(group)
 
+    def _add_routes(self, group: object) -> None:
+        for handler, route in openapi.declared_routes(type(group)).items():
+            endpoint = getattr(group, handler)
+            if route.admits_devices:
+                endpoint = self._require_device_or_session(endpoint, route.access)
+            elif route.access.needs_session:
+                endpoint = self.require_session(endpoint, route.access)
+            self.app.router.add_route(route.path, endpoint, methods=[route.method])
+
+    @Route("GET /v1/hub", Access.PUBLIC, "The hub's identity, addresses and version", HubWord)
     async def get_hub_info(self, _request: Request) -> Response:
-        """Return the hub's identity, addresses and version (public)."""
         state = self._writer.state
         return requests.as_json(
             HubWord(
@@ -166,25 +187,42 @@ class Api:
             )
         )
 
+    @Route("GET /v1/hubs", Access.VIEW, "The leader hub and its followers", Hubs)
     async def list_hubs(self, _request: Request) -> Response:
-        """Return the leader hub, its followers, and the status of its storage."""
         writer = self._writer
         storage = read_storage_status(writer.identity.folder, writer.database.write_error)
         return requests.as_json(Hubs(hubs=writer.hubs, storage=storage))
 
+    @Route(
+        "GET /v1/trust",
+        Access.PUBLIC,
+        "The fleet's signed lists of operator and hub keys (trust documents), oldest first",
+        BundleSchema,
+        parameters=[query_param("since", Counter, "only trust documents newer than this version")],
+    )
     async def get_trust_documents(self, request: Request) -> Response:
-        """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
         since = requests.get_int_query_param(request, "since", 0)
         stored = self._writer.state.cache.trust_documents_after(since)
         body = envelope.bundle(each.envelope for each in stored)
         return Response(body, media_type=JSON_MEDIA_TYPE)
 
+    @Route(
+        "GET /v1/revocation",
+        Access.PUBLIC,
+        "The latest revocation list, for devices that cannot connect to the MQTT broker",
+        BundleSchema,
+    )
     async def get_revocation_document(self, _request: Request) -> Response:
-        """Return the signed list of revoked devices, which those devices cannot get over MQTT."""
         return self._public_document("revocation")
 
+    @Route(
+        "GET /v1/restricted-keys",
+        Access.PUBLIC,
+        "The fleet's signed list of deploy keys and read-only operators",
+        BundleSchema,
+    )
     async def get_restricted_keys(self, _request: Request) -> Response:
-        """Return the signed list of restricted keys. Changing it needs only the root key."""
+        # Public, because changing the list needs only the root key.
         return self._public_document(RESTRICTED_KEYS_STREAM)
 
     def _public_document(self, stream: str) -> Response:
@@ -192,8 +230,15 @@ class Api:
         body = envelope.bundle([stored.envelope] if stored else [])
         return Response(body, media_type=JSON_MEDIA_TYPE)
 
+    @Route(
+        "GET /v1/crl",
+        Access.PUBLIC,
+        "The certificate revocation list (CRL) for the MQTT broker",
+        Raw("an X.509 revocation list", "application/x-pem-file"),
+        errors=(),
+    )
     async def get_crl(self, request: Request) -> Response:
-        """Return the certificate revocation list, regenerated daily and on every change."""
+        # The list is regenerated daily and on every change.
         self._admit(request)
         async with self._writer.committed_state() as state:
             now = self._writer.clock()
@@ -205,15 +250,31 @@ class Api:
             )
         return Response(self._crl[1], media_type="application/x-pem-file")
 
+    @Route(
+        "POST /v1/broker/checks",
+        Access.OPERATOR,
+        "Test the MQTT broker; takes a few seconds",
+        BrokerChecks,
+        errors=(409,),
+    )
     async def check_broker(self, _request: Request) -> Response:
-        """Test the MQTT broker and return the results."""
         if not self._writer.queue.can_check_broker:
             problem = "cannot test the broker: it has not started; see the hub's log"
             raise RequestError(requests.HTTP_CONFLICT, "no-broker", problem)
         return requests.as_json(await self._writer.queue.check_broker())
 
+    @Route(
+        "POST /v1/documents",
+        Access.PUBLIC,
+        "Submit signed documents; stops at the first rejected document",
+        Results,
+        body=BundleSchema,
+        other_responses=dict.fromkeys(
+            (400, 403, 409), json_response("a document was refused", Results)
+        ),
+        errors=(413,),
+    )
     async def submit_documents(self, request: Request) -> Response:
-        """Verify and store the posted signed documents, such as deployments and secrets."""
         address = self._admit(request)
         headers = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
         code, keys, certificate = (request.headers.get(each, "") for each in headers)
@@ -224,8 +285,20 @@ class Api:
             self._rate_limits.refund_token(address)
         return requests.as_json(Results(results=answer.results), answer.status)
 
+    @Route(
+        "GET /v1/documents",
+        Access.ANY_SESSION,
+        "The latest version of each signed document; the Tutti-Next header is the page cursor",
+        BundleSchema,
+        parameters=[
+            query_param("prefix", str, "only documents whose name has this prefix"),
+            CURSOR_PARAM,
+            header_param(
+                "Tutti-Deploying", "set before a deploy, so that devices start Podman early"
+            ),
+        ],
+    )
     async def list_signed_documents(self, request: Request) -> Response:
-        """Return one page of the latest signed documents (deployments, secrets, …)."""
         if requests.UPCOMING_DEPLOY_HEADER in request.headers and not request.state.restricted:
             self._writer.queue.deploy_started.set()
         prefix, after = (requests.get_query_param(request, name) for name in ("prefix", "after"))
@@ -237,15 +310,27 @@ class Api:
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
 
+    @Route(
+        "GET /v1/challenge",
+        Access.PUBLIC,
+        "A login challenge: a single-use nonce to sign within a minute",
+        Challenge,
+    )
     async def create_login_challenge(self, request: Request) -> Response:
-        """Return a nonce that an operator signs to open a session."""
         self._admit(request)
         now = self._writer.clock()
         nonce = self._sessions.challenge(os.urandom(NONCE_RANDOM_BYTES), now)
         return requests.as_json(Challenge(nonce=nonce, hub=self._writer.state.hub))
 
+    @Route(
+        "POST /v1/sessions",
+        Access.PUBLIC,
+        "Log in: exchange a signed challenge for a session token",
+        Token,
+        body=EnvelopeSchema,
+        errors=(400, 403),
+    )
     async def create_session(self, request: Request) -> Response:
-        """Exchange a signed challenge for a session token."""
         address = self._admit(request)
         with self._bodies.reserve(address) as hold:
             body = await requests.read_body(request, LOGIN_BODY_MAX_BYTES, hold)
@@ -260,8 +345,15 @@ class Api:
         self._rate_limits.refund_token(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
+    @Route(
+        "GET /v1/nodes",
+        Access.VIEW,
+        "List devices, sorted by name",
+        Nodes,
+        parameters=[LIMIT_PARAM, CURSOR_PARAM],
+        is_polled=True,
+    )
     async def list_devices(self, request: Request) -> Response:
-        """Return one page of the device list, sorted by name."""
         after = requests.get_query_param(request, "after")
         limit = _page_size(request)
 
@@ -273,8 +365,19 @@ class Api:
             request, lambda: self._pages.page(after, self._writer.clock(), fill)
         )
 
+    @Route(
+        "GET /v1/nodes/{name}/telemetry",
+        Access.VIEW,
+        "A device's metrics",
+        Telemetry,
+        parameters=[
+            query_param(
+                "keys", str, "comma-separated metric names for which to include 24-hour history"
+            )
+        ],
+        is_polled=True,
+    )
     async def get_device_metrics(self, request: Request) -> Response:
-        """Return a device's metrics."""
         name = request.path_params["name"]
         keys = requests.get_query_param(request, "keys")
         if name not in self._writer.state.ledger.names:
@@ -282,8 +385,18 @@ class Api:
         render = partial(telemetry_rows.device_metrics, self._writer.history, name, keys)
         return await self._poll(request, render)
 
+    @Route(
+        "GET /v1/telemetry",
+        Access.VIEW,
+        "The latest metrics of each device, sorted by device name",
+        Figures,
+        parameters=[
+            query_param("keys", str, "only these metrics, comma-separated"),
+            LIMIT_PARAM,
+            CURSOR_PARAM,
+        ],
+    )
     async def latest_metrics(self, request: Request) -> Response:
-        """Return one page of devices with their latest metrics, sorted by device name."""
         after, keys = (requests.get_query_param(request, name) for name in ("after", "keys"))
         history = self._writer.history
         limit = _page_size(request)
@@ -293,41 +406,70 @@ class Api:
 
         return requests.as_json(self._pages.page(after, self._writer.clock(), fill))
 
+    @Route("GET /v1/costs", Access.VIEW, "Network traffic and flash writes of each device", Costs)
     async def get_traffic_and_flash_writes(self, _request: Request) -> Response:
-        """Return each device's network traffic and flash writes."""
         history = self._writer.history
         traffic = self._writer.traffic
         result = telemetry_rows.traffic_and_flash_rows(self._view(), history, traffic)
         return requests.as_json(result)
 
+    @Route(
+        "GET /v1/replicas",
+        Access.VIEW_DEPLOYMENT,
+        "Replicas, with their assigned device and reported state",
+        Replicas,
+        parameters=[query_param("deployment", str, "only replicas of this deployment")],
+        is_polled=True,
+    )
     async def list_replicas(self, request: Request) -> Response:
-        """List the replicas of one deployment, or of all deployments."""
         name = requests.get_query_param(request, "deployment")
         return await self._poll(
             request,
             lambda: Replicas(replicas=rows.replica_rows(self._view(), name), has_conditions=True),
         )
 
+    @Route(
+        "GET /v1/deployments",
+        Access.VIEW,
+        "A summary of each deployment",
+        Deployments,
+        is_polled=True,
+    )
     async def list_deployments(self, request: Request) -> Response:
-        """Return a summary of each deployment."""
         return await self._poll(
             request, lambda: Deployments(deployments=rows.deployment_rows(self._view()))
         )
 
+    @Route(
+        "GET /v1/deployments/{name}",
+        Access.VIEW_DEPLOYMENT,
+        "A deployment's status",
+        Status,
+        is_polled=True,
+    )
     async def get_deployment_status(self, request: Request) -> Response:
-        """Return a deployment's status."""
         return await self._poll(
             request, lambda: _find_deployment(request, rows.deployment_status, self._view())
         )
 
+    @Route(
+        "GET /v1/deployments/{name}/revisions",
+        Access.VIEW_DEPLOYMENT,
+        "A deployment's stored revisions, oldest first",
+        tuple[Revision, ...],
+    )
     async def list_deployment_revisions(self, request: Request) -> Response:
-        """Return a deployment's stored revisions, oldest first."""
         history = self._writer.state.cache.history
         revisions = _find_deployment(request, rollout_rows.list_deployment_revisions, history)
         return requests.as_json(revisions)
 
+    @Route(
+        "GET /v1/deployments/{name}/revisions/{version}",
+        Access.VIEW_DEPLOYMENT,
+        "The signed document of one deployment revision",
+        EnvelopeSchema,
+    )
     async def get_deployment_revision(self, request: Request) -> Response:
-        """Return the signed document of one revision of a deployment."""
         name = request.path_params["name"]
         version = request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
@@ -338,8 +480,14 @@ class Api:
             raise requests.not_found(problem)
         return Response(result.envelope, media_type=JSON_MEDIA_TYPE)
 
+    @Route(
+        "GET /v1/rollouts/{name}",
+        Access.VIEW_DEPLOYMENT,
+        "A rollout's status",
+        RolloutRow,
+        is_polled=True,
+    )
     async def get_rollout_status(self, request: Request) -> Response:
-        """Return the status of a deployment's rollout."""
 
         def render() -> RolloutRow:
             snapshot = rollout_rows.take_rollout_snapshot(self._writer.state, self._writer.clock())
@@ -347,25 +495,49 @@ class Api:
 
         return await self._poll(request, render)
 
+    @Route(
+        "GET /v1/neighbours",
+        Access.VIEW,
+        "Mesh connectivity, as reported by devices",
+        Neighbours,
+        parameters=[query_param("site", str, "only devices at this site")],
+        is_polled=True,
+    )
     async def get_mesh_connectivity(self, request: Request) -> Response:
-        """Return which devices can reach each other, at one site or at all sites."""
         site = requests.get_query_param(request, "site")
         return await self._poll(
             request, lambda: Neighbours(neighbours=rows.mesh_connectivity_rows(self._view(), site))
         )
 
+    @Route(
+        "GET /v1/vouchers",
+        Access.VIEW,
+        "Join tokens and how often they were used",
+        Vouchers,
+        is_polled=True,
+    )
     async def list_join_tokens(self, request: Request) -> Response:
-        """Return join tokens and how often they were used."""
         return await self._poll(
             request, lambda: Vouchers(vouchers=enrolment.join_token_rows(self._writer.state.ledger))
         )
 
+    @Route(
+        "GET /v1/events",
+        Access.VIEW,
+        "Events, oldest first",
+        Events,
+        parameters=[
+            query_param("after", Counter, "only events after this ID; default: the newest"),
+            query_param("limit", Counter, "maximum number of events"),
+            query_param("site", str, "only events of this site"),
+            query_param("node", str, "only events from or about this device"),
+            query_param("deployment", str, "only events of this deployment"),
+            query_param("kind", str, "only events of this kind"),
+            query_param("since", Counter, "only events since this Unix time"),
+            query_param("wait", float, f"seconds to wait for a new event, {LONG_POLL_LIMIT_TEXT}"),
+        ],
+    )
     async def list_events(self, request: Request) -> Response:
-        """Return events, oldest first.
-
-        Without ``after`` these are the newest events; with it, the next ones after that
-        ID.
-        """
         is_following = bool(requests.get_query_param(request, "after"))
         after = requests.get_int_query_param(request, "after", 0) if is_following else None
         limit = _page_size(request)
@@ -381,8 +553,14 @@ class Api:
             if result or not await self.poll.sleep_until_change(latest, ends_at):
                 return requests.as_json(Events(events=result))
 
+    @Route(
+        "GET /v1/upgrade",
+        Access.VIEW,
+        "The progress of the newest upgrade",
+        UpgradeProgress,
+        is_polled=True,
+    )
     async def get_upgrade(self, request: Request) -> Response:
-        """Return the progress of the newest upgrade."""
 
         def render() -> UpgradeProgress:
             state = self._writer.state
@@ -392,38 +570,60 @@ class Api:
 
         return await self._poll(request, render)
 
+    @Route(
+        "GET /v1/alerts", Access.VIEW, "Active and recently ended alerts", Alerts, is_polled=True
+    )
     async def list_alerts(self, request: Request) -> Response:
-        """Return the active and the recently ended alerts."""
         return await self._poll(request, lambda: self._writer.alerts)
 
+    @Route(
+        "GET /v1/counters",
+        Access.VIEW,
+        "Counts of rejected requests and documents, by reason",
+        Counters,
+    )
     async def get_rejection_counts(self, _request: Request) -> Response:
-        """Return the number of rejected requests and documents by reason, for `edgectl doctor`."""
         counters = dict(sorted(self._writer.backlog.counters.items()))
         return requests.as_json(Counters(counters=counters))
 
+    @Route(
+        "GET /v1/packages",
+        Access.PUBLIC,
+        "The file names of the Debian packages for devices",
+        Packages,
+    )
     async def list_device_packages(self, _request: Request) -> Response:
-        """List the Debian packages that devices can download; needs no login."""
         return requests.as_json(Packages(packages=packages.list_packages(self._info.packages)))
 
+    @Route(
+        "GET /v1/packages/{name}",
+        Access.PUBLIC,
+        "Download a Debian package for devices; the client must verify its digest",
+        Raw("the file", "application/vnd.debian.binary-package"),
+        errors=(404,),
+    )
     async def download_device_package(self, request: Request) -> Response:
-        """Serve a device package (public, because a new device has no key yet)."""
+        # Public, because a new device has no key yet.
         self._admit(request)
         result = packages.find_package_file(request.path_params["name"], self._info.packages)
         if result is None:
             raise requests.not_found("there is no such package on this hub; see /v1/packages")
         return FileResponse(result, media_type="application/vnd.debian.binary-package")
 
+    @Route("GET /openapi.json", Access.PUBLIC, "This OpenAPI document", dict[str, Any])
     async def openapi_document(self, _request: Request) -> Response:
-        """Return the OpenAPI description of this API."""
-        return requests.as_json(openapi.openapi_document(self._info.version))
+        return requests.as_json(openapi.openapi_document(ROUTE_GROUPS, self._info.version))
 
+    @Route(
+        "GET /asyncapi.json",
+        Access.PUBLIC,
+        "The AsyncAPI description of the MQTT topics",
+        dict[str, Any],
+    )
     async def asyncapi_document(self, _request: Request) -> Response:
-        """Return the AsyncAPI description of the MQTT topics."""
         return requests.as_json(asyncapi.asyncapi_document())
 
-    def require_session(
-        self, endpoint: Endpoint, handler: str = permissions.DASHBOARD_HANDLER
-    ) -> Endpoint:
+    def require_session(self, endpoint: Endpoint, access: Access = Access.VIEW) -> Endpoint:
         """Wrap an endpoint so that it requires an operator session.
 
         The endpoint finds the operator's key in ``request.state.operator``. A
@@ -447,15 +647,15 @@ class Api:
             )
             request.state.restricted = key = sessions.restricted_key(session.key, ledger)
             name = request.path_params.get("name", requests.get_query_param(request, "deployment"))
-            if key and (problem := permissions.route_problem(key, handler, name, ledger)):
+            if key and (problem := permissions.route_problem(key, access, name, ledger)):
                 raise RequestError(requests.HTTP_FORBIDDEN, "out-of-scope", problem)
             return await endpoint(request)
 
         return guarded
 
-    def _require_device_or_session(self, endpoint: Endpoint, handler: str) -> Endpoint:
+    def _require_device_or_session(self, endpoint: Endpoint, access: Access) -> Endpoint:
         """Like `require_session`, but also admit a device, as ``request.state.device``."""
-        for_operator = self.require_session(endpoint, handler)
+        for_operator = self.require_session(endpoint, access)
 
         async def guarded(request: Request) -> Response:
             if requests.bearer_token(request) is not None:
@@ -500,6 +700,19 @@ class Api:
         if result.tag == etag:
             return Response(status_code=requests.HTTP_NOT_MODIFIED, headers={"ETag": etag})
         return Response(result.body, media_type=JSON_MEDIA_TYPE, headers={"ETag": result.tag})
+
+
+ROUTE_GROUPS = (
+    Api,
+    AuditRoutes,
+    BlobRoutes,
+    BundleRoutes,
+    CertificateRoutes,
+    DashboardLinkRoutes,
+    MetricsRoutes,
+    RemoteCallRoutes,
+)
+"""The classes with handlers. `Api` has an instance of each of the others as an attribute."""
 
 
 def _page_size(request: Request) -> int:

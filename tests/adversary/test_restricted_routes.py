@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from edge import envelope
 from edge.errors import RequestError
 from hub.api import openapi
+from hub.api.routes import ROUTE_GROUPS
 from tests.support import blob_hub
 from tests.support import builders as a
 from tests.support.blob_hub import layer, noise, push
@@ -28,11 +29,12 @@ def hub(tmp_path):
 
 def open_routes(hub, key, name):
     bearer, routes = hub.bearer(key), set()
-    for (method, route, _), operation in openapi.ROUTES.items():
-        if {"session": []} in operation.get("security", ()):
-            path = re.sub(r"{\w+}", "1", route.replace("{name}", name))
-            if hub.ask(method.upper(), path, authorization=bearer).status != 403:
-                routes.add((method, route))
+    for group in ROUTE_GROUPS:
+        for route in openapi.declared_routes(group).values():
+            if route.access.needs_session:
+                path = re.sub(r"{\w+}", "1", route.path.replace("{name}", name))
+                if hub.ask(route.method, path, authorization=bearer).status != 403:
+                    routes.add((route.method.lower(), route.path))
     return routes
 
 

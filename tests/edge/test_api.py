@@ -13,6 +13,7 @@ from edge import api
 from edge.api.hub import Error
 from edge.api.nodes import NodeRow
 from hub.api import openapi
+from hub.api.routes import ROUTE_GROUPS
 
 GOLDEN = Path(__file__).parents[1] / "golden/answers.jsonl"
 FIRST_RELEASE_RESPONSES = [msgspec.json.decode(line) for line in GOLDEN.read_text().splitlines()]
@@ -39,7 +40,7 @@ def test_decodes_the_first_releases_responses_without_loss(verb, path, answer):
     """Fails if a field was removed, or if a new field has no default."""
     shape = Error
     if path != "refused":
-        good = openapi.PATHS[path][verb]["responses"]["200"]
+        good = openapi.describe_paths(ROUTE_GROUPS)[path][verb]["responses"]["200"]
         shape = good["content"]["application/json"]["schema"]
     read = msgspec.json.encode(msgspec.convert(answer, shape))
     assert is_preserved(answer, msgspec.json.decode(read))

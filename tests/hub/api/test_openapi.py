@@ -5,7 +5,7 @@ import pytest
 from starlette.routing import Route
 
 from hub.api import openapi
-from hub.api.routes import Api, ApiInfo
+from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
 from tests.support import asgi, offline_hub
 
 PUBLIC = {
@@ -41,7 +41,11 @@ async def routes(tmp_path: Path) -> set[tuple[str, str]]:
 
 def described() -> set[tuple[str, str]]:
     """Return the path and method of every documented route."""
-    return {(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs}
+    return {
+        (path, verb)
+        for path, verbs in openapi.describe_paths(ROUTE_GROUPS).items()
+        for verb in verbs
+    }
 
 
 async def test_serves_exactly_the_documented_routes(
@@ -51,7 +55,7 @@ async def test_serves_exactly_the_documented_routes(
 
 
 def test_every_schema_reference_resolves() -> None:
-    document = openapi.openapi_document("1")
+    document = openapi.openapi_document(ROUTE_GROUPS, "1")
     text = json.dumps(document)
     names = {part.partition('"')[0] for part in text.split("#/components/schemas/")[1:]}
     assert names <= set(document["components"]["schemas"])
@@ -59,7 +63,7 @@ def test_every_schema_reference_resolves() -> None:
 
 def test_patterns_use_portable_anchors() -> None:
     """JavaScript rejects Python's own anchors for the start and end of a string."""
-    text = json.dumps(openapi.openapi_document("1"))
+    text = json.dumps(openapi.openapi_document(ROUTE_GROUPS, "1"))
     patterns = [part.partition('"')[0] for part in text.split('"pattern": "')[1:]]
     assert patterns
     assert all(each[0] == "^" and each[-1] == "$" for each in patterns)
@@ -67,7 +71,7 @@ def test_patterns_use_portable_anchors() -> None:
 
 @pytest.mark.parametrize("path", ["/v1/nodes", "/v1/replicas", "/v1/counters"])
 def test_private_routes_document_the_session_requirement(path: str) -> None:
-    described_as = openapi.openapi_document("1")["paths"][path]["get"]
+    described_as = openapi.openapi_document(ROUTE_GROUPS, "1")["paths"][path]["get"]
     assert described_as["security"] == [{"session": []}]
     assert "401" in described_as["responses"]
 
@@ -79,7 +83,7 @@ def test_the_protocol_page_lists_every_path() -> None:
 
 
 async def test_all_but_the_public_routes_require_a_session(tmp_path: Path) -> None:
-    """The route table controls access, so a wrong entry there would expose fleet data."""
+    """A wrong access level would expose fleet data."""
     offline_hub.init_hub(tmp_path)
     async with offline_hub.open_writer(tmp_path) as writer:
         app = Api(writer, ApiInfo(url="", broker="", version="1")).app

@@ -21,14 +21,15 @@ from edge import documents, envelope
 from edge.documents import Session
 from edge.rate_limit import RateLimit
 from hub.api import openapi
-from hub.api.routes import Api, ApiInfo
+from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
 from tests.support import asgi, builders, offline_hub
 from tests.support.asgi import AsgiResponse
 from tests.support.builders import OPERATOR, Device, signed
 from tests.support.metric_samples import metrics_message
 
 NO_RATE_LIMIT = RateLimit(burst=1e9, per_second=1e9)
-OPERATIONS = [(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs]
+PATHS = openapi.describe_paths(ROUTE_GROUPS)
+OPERATIONS = [(path, verb) for path, verbs in PATHS.items() for verb in verbs]
 KNOWN = ("n1", "web", "1", "0", "prometheus", "cpu_percent", "deployment/", "9" * 17)
 ANY_TEXT = st.text(st.characters(exclude_characters="/?#", codec="utf-8"), min_size=1)
 VALUES = st.one_of(st.sampled_from(KNOWN), ANY_TEXT, st.integers().map(str))
@@ -89,7 +90,7 @@ def test_every_response_matches_the_description(
 ) -> None:
     """Uses arbitrary parameters and bodies, with and without a session."""
     path, verb = call
-    described = openapi.PATHS[path][verb]
+    described = PATHS[path][verb]
     query, headers = {}, {}
     if has_session:
         headers["Authorization"] = f"Bearer {hub.token}"

@@ -193,7 +193,7 @@ async def test_lists_replicas_and_deployments(client: Client) -> None:
     assert [(row["replica"], row["node"], row["state"]) for row in rows] == [
         ("web.1", "n1", "waiting")
     ]
-    assert (await client.get("/v1/replicas?deployment=other")).json == {"replicas": []}
+    assert (await client.get("/v1/replicas?deployment=other")).json["replicas"] == []
     status = (await client.get("/v1/deployments/web")).json
     assert status["expected"] == [{"slot": "web/web.1", "node": "n1", "term": 1}]
     summaries = (await client.get("/v1/deployments")).json["deployments"]
