@@ -174,6 +174,8 @@ class Manifest:
         default_factory=dict, compare=False, repr=False
     )
     """Image ID → configuration and tar, for the folders that are too large to be signed."""
+    notices: tuple[str, ...] = field(default=(), compare=False)
+    """The lines to show to the user about the conversion of a Compose file."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

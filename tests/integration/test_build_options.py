@@ -10,6 +10,7 @@ import pytest
 from edge import manifest
 from edge.ctl.build import engine
 from edge.ctl.home.contexts import Context
+from edge.ctl.output import terminal
 from edge.ctl.release.image_lookup import ReleaseImages
 from edge.errors import ImageError
 from edge.manifest import Build
@@ -113,7 +114,7 @@ def test_a_change_to_a_mounted_file_is_built(box, tmp_path, mount):
     image_ids = {}
     for text in ("one", "two", "two", "one"):
         (tmp_path / "page").write_text(text)
-        image = builder.build(build, tmp_path, "localhost/a/b", "amd64")
+        image = builder.build(build, tmp_path, "localhost/a/b", "amd64", terminal.print_message)
         assert read_file(image, "out") == text
         assert image_ids.setdefault(text, image.index.image_id) == image.index.image_id
 
@@ -126,8 +127,10 @@ def test_a_change_to_a_mounted_image_is_built_without_ignored_files(box, tmp_pat
     (tmp_path / "Dockerfile.dockerignore").write_text("page")
     for text in ("one", "two"):
         (tmp_path / "page").write_text(text)
-        builder.build(tool, tmp_path, "localhost/tool", "amd64")
-        image = builder.build(Build(context="."), tmp_path, "localhost/a/b", "amd64")
+        builder.build(tool, tmp_path, "localhost/tool", "amd64", terminal.print_message)
+        image = builder.build(
+            Build(context="."), tmp_path, "localhost/a/b", "amd64", terminal.print_message
+        )
         assert read_file(image, "out") == text
 
 
@@ -176,17 +179,17 @@ def test_the_builder_gets_none_of_tuttis_keys(box, tmp_path, monkeypatch):
     monkeypatch.setenv("EDGE_OPERATOR_KEY", TOKEN)
     builder = engine.find_engine({"EDGE_BUILDER": write_program(tmp_path / "podman", script)})
     build = Build(context=".", inline="FROM scratch\nCOPY . /\n")
-    builder.build(build, tmp_path, "localhost/a/b", "amd64")
+    builder.build(build, tmp_path, "localhost/a/b", "amd64", terminal.print_message)
     has_key = TOKEN in (tmp_path / "seen").read_text()
     assert not has_key
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / "keys"))
     (tmp_path / "keys").mkdir()
     with pytest.raises(ImageError, match="dockerignore"):
-        builder.build(build, tmp_path, "localhost/a/b", "amd64")
+        builder.build(build, tmp_path, "localhost/a/b", "amd64", terminal.print_message)
     (tmp_path / ".dockerignore").write_text("keys")
     build = Build(context=".", inline=f"FROM {BASE_IMAGE}\nRUN --mount=type=bind,target=/in ls /in")
     with pytest.raises(ImageError, match="credentials"):
-        builder.build(build, tmp_path, "localhost/a/b", "amd64")
+        builder.build(build, tmp_path, "localhost/a/b", "amd64", terminal.print_message)
 
 
 def test_docker_never_returns_the_image_of_an_earlier_build(edgectl, docker, tmp_path):

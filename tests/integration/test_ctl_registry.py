@@ -3,6 +3,7 @@
 import pytest
 
 from edge import manifest
+from edge.ctl.output import terminal
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.lookup import RegistryAccessError
 from edge.ctl.registry.resolver import ImageResolver
@@ -22,7 +23,9 @@ def hub(tmp_path_factory):
 def resolver(tmp_path):
     """A machine without logins."""
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    return ImageResolver(tmp_path / "manifests", environment=environment)
+    return ImageResolver(
+        tmp_path / "manifests", environment=environment, notify=terminal.print_message
+    )
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.ctl.build import engine, hub_images
+from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.errors import ConfigError, ImageError
 from edge.manifest.drafts import Build
@@ -27,7 +28,9 @@ def podman():
 @pytest.fixture
 def build(podman, tmp_path):
     (tmp_path / "hello").write_text(tmp_path.name)
-    return lambda settings, cpu="amd64": podman.build(settings, tmp_path, "localhost/a/b", cpu)
+    return lambda settings, cpu="amd64": podman.build(
+        settings, tmp_path, "localhost/a/b", cpu, terminal.print_message
+    )
 
 
 def read_file(image, name):

@@ -12,6 +12,7 @@ from edge import tls
 from edge.blobs import hub_client
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import upload
+from edge.ctl.output import terminal
 from edge.errors import RequestError
 from edge.units import DAY, MIB
 from hub.blobs.collector import GarbageCollector
@@ -50,7 +51,7 @@ def test_an_image_outlives_the_leader(tmp_path, postgresql, capsys):
         with client(a) as blobs:
             a.until("the follower has reported", lambda: blobs.query().replicating)
             first = deploy(a, LAYER)
-            upload.wait_for_second_copy(blobs, [first])
+            upload.wait_for_second_copy(blobs, [first], terminal.print_message)
         assert "warning" not in capsys.readouterr().err
         assert images(a)[first]["copies"] == 2
         a.site.process.kill()
@@ -58,7 +59,7 @@ def test_an_image_outlives_the_leader(tmp_path, postgresql, capsys):
         with client(b) as blobs:
             download(blobs, first, LAYER)
             second = push(blobs, LAYER, layer(b"second"))
-            upload.wait_for_second_copy(blobs, [second])
+            upload.wait_for_second_copy(blobs, [second], terminal.print_message)
         assert "warning" in capsys.readouterr().err
         a.site.start()
         b.until("the old leader has caught up", lambda: images(b)[second]["copies"] == 2)

@@ -10,6 +10,7 @@ import pytest
 
 from edge import manifest as manifests
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.output import terminal
 from edge.ctl.registry.resolver import ImageResolver
 from edge.placement import platforms
 from tests.support.labs import Lab, wait
@@ -82,7 +83,9 @@ def test_image_with_an_unresolved_platform_runs_and_survives_a_power_cut(lab, mo
     lab.edgectl("deploy", manifest(lab, "later", ""))
     names = {"": manifests.reference(f"{lab.registry}/web:2")}
     resolved = (
-        ImageResolver(lab.folder / "manifests", [lab.registry]).resolve_images(names).result()[""]
+        ImageResolver(lab.folder / "manifests", [lab.registry], notify=terminal.print_message)
+        .resolve_images(names)
+        .result()[""]
     )
     unread = [
         platforms.platform_without_image_id(e.architecture, e.manifest) for e in resolved.platforms

@@ -176,7 +176,7 @@ EXHAUSTIVE_PARTS = {
         5,
         "`deploy --watch`, and large folders",
         integration("deploy_watch"),
-        ("edge/ctl/autodeploy",),
+        ("edge/ctl/commands/autodeploy",),
     ),
     "volumes": Part(
         10,

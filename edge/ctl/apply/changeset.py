@@ -1,4 +1,4 @@
-"""Compares a folder of manifests with the fleet, submits the changes, watches them.
+"""Compares a folder of manifests with the fleet, and submits the changes.
 
 Everything is read and planned before anything is signed, and all documents are
 submitted together, so one invalid file changes nothing. If the hub rejects a document
@@ -6,10 +6,8 @@ because another operator was faster, the run stops there; the next `apply` does 
 rest.
 """
 
-import sys
 from collections.abc import Sequence
 
-import click
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -26,8 +24,7 @@ from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
-from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output import tables
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
@@ -214,18 +211,6 @@ def _details(draft: PreparedDeploy) -> str:
     return "; ".join(filter(None, (changed, secrets, *problems)))
 
 
-def confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
-    """Ask for confirmation on a terminal; without one, deletions require ``--yes``."""
-    if is_yes or not change.count:
-        return
-    if sys.stdin.isatty():
-        question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
-        click.confirm(question, abort=True, err=True)
-    elif change.deletions:
-        names = join_truncated(each.name for each in change.deletions)
-        raise CommandExit(ExitCode.FAILURE, f"cannot delete {names}: confirm with --yes")
-
-
 def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> None:
     """Sign all changes and submit them to the hub in one request.
 
@@ -256,27 +241,9 @@ def _submit_and_report(fleet: Fleet, documents: Sequence[Document]) -> None:
     submission.submit_without_duplicates(fleet, documents)
     for device, scopes in scopes_before.items():
         if trust.approvers(fleet.ledger, device) - scopes:
-            terminal.print_message(f"approved {names[device]} ({device})")
+            fleet.ui.print_message(f"approved {names[device]} ({device})")
     recipients: dict[str, set[str]] = {}
     for secret in _device_secrets(documents):
         recipients.setdefault(secret.name, set()).add(names[secret.recipient])
     for name, nodes in recipients.items():
-        terminal.print_message(f"sent secret {name} to {', '.join(sorted(nodes))}")
-
-
-def watch_deployments(
-    fleet: Fleet, drafts: Sequence[PreparedDeploy], timeout: float | None, *, allow_unplaced: bool
-) -> None:
-    """Watch each deployment until its rollout finishes; then raise if any of them failed."""
-    failed: list[CommandExit] = []
-    for draft in drafts:
-        if draft.has_failed:
-            retry = rollout_status.retry_command(draft.plan.name, draft.plan.version)
-            terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
-        try:
-            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
-        except CommandExit as error:
-            terminal.print_message(str(error))
-            failed.append(error)
-    if failed:
-        raise CommandExit(failed[0].code, f"{len(failed)} of {len(drafts)} deployments failed")
+        fleet.ui.print_message(f"sent secret {name} to {', '.join(sorted(nodes))}")

@@ -18,7 +18,6 @@ from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.deploy.loading import kubernetes, manifests, project_folder
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_files import ProtectedFiles
-from edge.ctl.output import terminal
 from edge.errors import ManifestError, StoreError
 from edge.manifest import Manifest
 from edge.manifest.fields import combined_error
@@ -46,13 +45,11 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Return a warning for each skipped file that was probably meant to be deployed.
-
-        The notes on pinned builds follow.
-        """
+        """Return the notices about Compose files, wrongly skipped files and pinned builds."""
+        notices = (notice for each in self.manifests for notice in each.notices)
         advice = "to deploy it, rename it with a lower-case extension"
         skipped = (f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
-        return (*skipped, *self.pin_notes)
+        return (*notices, *skipped, *self.pin_notes)
 
 
 def read_manifest_folder(
@@ -89,33 +86,35 @@ def read_manifest_folder(
     return replace(folder, manifests=pinned, pin_notes=tuple(notes))
 
 
-def write_pinned_builds(folder: ManifestFolder, workloads: Iterable[Workload]) -> None:
-    """Pin the images that were built for a folder in its ``images.lock``, if they changed."""
+def write_pinned_builds(folder: ManifestFolder, workloads: Iterable[Workload]) -> str:
+    """Pin the images that were built for a folder in its ``images.lock``, if they changed.
+
+    Returns a message for the user, or "".
+    """
     if not _has_builds(folder):
-        return
+        return ""
     path = Path(folder.path)
     digests, old_builds, old_settings = _read_lock_file(path)
     builds = build_pins.collect_builds(folder.manifests, workloads)
     settings = build_pins.collect_settings(folder.manifests, old_settings)
     if (builds, settings) == (old_builds, old_settings):
-        return
+        return ""
     try:
         write_lock_file(path, digests, builds, settings)
     except (OSError, StoreError) as error:
-        terminal.print_message(f"warning: the next run will build the images again: {error}")
-    else:
-        terminal.print_message(f"pinned the builds in {path / pins.LOCK_FILE_NAME}; commit it")
+        return f"warning: the next run will build the images again: {error}"
+    return f"pinned the builds in {path / pins.LOCK_FILE_NAME}; commit it"
 
 
-def warn_about_bypassed_pins(path: Path, workloads: Iterable[Workload]) -> None:
-    """Warn if a single manifest's images differ from the builds that its folder pins."""
+def bypassed_pin_warnings(path: Path, workloads: Iterable[Workload]) -> Iterator[str]:
+    """Yield warnings if a single manifest's images differ from the builds that its folder pins."""
     with suppress(ManifestError):  # `apply` reports it
         _, builds, _ = _read_lock_file(path)
         for image in (each.image for each in workloads):
             if builds.get(image.reference, image.platforms) != image.platforms:
                 problem = f"{path / pins.LOCK_FILE_NAME} pins another build of {image.reference}"
                 result = "`edgectl apply` will return to that one, unless you pass --build"
-                terminal.print_message(f"warning: {problem}; {result}")
+                yield f"warning: {problem}; {result}"
 
 
 def write_lock_file(

@@ -10,7 +10,6 @@ from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.operation import Precondition
@@ -88,4 +87,4 @@ def submit_remaining_steps(fleet: Fleet, change: VoterChange, timeout: float) ->
         wait_for_voter_majority(fleet, change.site, timeout)
         fleet.submit(initial_voters.next_voter_list_document(fleet, change.site, step))
     status = voter_status.site_voter_status(fleet.ledger, change.site)
-    terminal.print_message(voter_status.describe_quorum(status))
+    fleet.ui.print_message(voter_status.describe_quorum(status))

@@ -9,7 +9,7 @@ from edge.blobs import image_index, packs
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import upload
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output import progress_bar
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client
 from edge.ctl.remote.stream import DeviceStream
@@ -40,12 +40,14 @@ def restore_images(fleet: Fleet, node: str) -> list[ImageRow]:
                 if getattr(error, "code", None) in {ExitCode.UNREACHABLE, ExitCode.TIMED_OUT}:
                     raise
                 lead = "warning: cannot copy" if row.current else "note: skipped the older image"
-                terminal.print_message(f"{lead} {name}: {error}")
+                fleet.ui.print_message(f"{lead} {name}: {error}")
                 lost += [name] if row.current else []
             else:
-                terminal.print_message(f"{name}: copied from {node}")
+                fleet.ui.print_message(f"{name}: copied from {node}")
                 restored.append(row)
-        upload.wait_for_second_copy(hub, [each.image_id for each in restored])
+        upload.wait_for_second_copy(
+            hub, [each.image_id for each in restored], fleet.ui.print_message
+        )
     if lost:
         advice = f"try another device, or {upload.PUSH_ADVICE}"
         raise ImageError(f"the hub still lacks {join_truncated(lost)}; {advice}")

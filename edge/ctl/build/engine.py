@@ -27,7 +27,7 @@ from edge.ctl.build import (
 )
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.home import protected_variables
-from edge.ctl.output import terminal
+from edge.ctl.output.interface import Notify
 from edge.errors import ConfigError, ImageError
 from edge.manifest.drafts import Build
 
@@ -64,8 +64,10 @@ class Engine(msgspec.Struct, frozen=True):
     cache_records: Path | None = None
     """The folder for the records of `layer_cache.cache_options`."""
 
-    def build(self, build: Build, folder: Path, name: str, architecture: str) -> LocalImage:
-        """Build an image; ``folder`` is the manifest's. The builder's output goes to stderr."""
+    def build(
+        self, build: Build, folder: Path, name: str, architecture: str, notify: Notify
+    ) -> LocalImage:
+        """Build an image; ``folder`` is the manifest's. ``notify`` gets the builder's output."""
         context = (folder / build.context).absolute()
         tag = f"{name}:{architecture.replace('/', '-')}"
         secrets = {each.name: build_secrets.read_secret(each, folder) for each in build.secrets}
@@ -86,7 +88,7 @@ class Engine(msgspec.Struct, frozen=True):
 
             def run(*more: str) -> None:
                 command = [self.program, "build", *options, *more, str(context)]
-                self._run_build(command, environment, architecture, secrets.values())
+                self._run_build(command, environment, architecture, secrets.values(), notify)
 
             if self.kind == "docker":
                 options += ["--file", str(file)]
@@ -203,6 +205,7 @@ class Engine(msgspec.Struct, frozen=True):
         environment: Mapping[str, str],
         architecture: str,
         secrets: Collection[bytes],
+        notify: Notify,
     ) -> None:
         output: deque[str] = deque(maxlen=KEPT_OUTPUT_LINES)
         with subprocess.Popen(
@@ -217,7 +220,7 @@ class Engine(msgspec.Struct, frozen=True):
                     line = build_secrets.mask(raw, secrets).decode(errors="replace").rstrip()
                     if line := _without_platform_warning(line):
                         output.append(line)
-                        terminal.print_message(f"  {line}")
+                        notify(f"  {line}")
             except BaseException:
                 cancellation.cancel_build(process, self.kind)
                 raise

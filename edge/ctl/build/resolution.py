@@ -17,7 +17,6 @@ from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
-from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
 from edge.manifest import Draft, Manifest
 from edge.manifest.builds import LOCAL_PREFIX
@@ -107,7 +106,7 @@ class ImageBuilder(LocalImages):
             if name.startswith(LOCAL_PREFIX):
                 problem = f"`via_hub` has no effect on {name}: each device pulls from its localhost"
                 advice = "add the registry's port to the name, or use its address"
-                terminal.print_message(f"warning: {problem}; {advice}")
+                self._fleet.ui.print_message(f"warning: {problem}; {advice}")
         if wanted and not hub_images.stored_platforms(workloads):
             devices = (
                 hub_images.eligible_devices([e], self._nodes, self._labels) for e in workloads
@@ -118,7 +117,7 @@ class ImageBuilder(LocalImages):
             if old:
                 problem = f"Tutti on {join_truncated(old)} is too old for `via_hub`"
                 result = f"devices pull {join_truncated(sorted(wanted))} from the registry"
-                terminal.print_message(f"warning: {problem}, so {result}; upgrade it")
+                self._fleet.ui.print_message(f"warning: {problem}, so {result}; upgrade it")
                 return workloads
         return tuple(hub_images.with_via_hub(e) if e.name in wanted else e for e in workloads)
 
@@ -145,9 +144,11 @@ class ImageBuilder(LocalImages):
         if (build, architecture) not in self._built:
             context = os.path.normpath(folder / build.context)
             step = f"building {context} for {architecture} with {builder.kind}"
-            terminal.print_message(f"{draft.name}: {step}")
+            self._fleet.ui.print_message(f"{draft.name}: {step}")
             try:
-                image = builder.build(build, folder, draft.image, architecture)
+                image = builder.build(
+                    build, folder, draft.image, architecture, self._fleet.ui.print_message
+                )
             except (ImageError, OSError) as error:
                 raise ImageError(f"{problem}: {error}") from error
             self._built[build, architecture] = image
@@ -172,7 +173,7 @@ class ImageBuilder(LocalImages):
             mismatch = f"it is for {available}, and the devices are {', '.join(wanted)}"
             advice = f"build it with --platform linux/{wanted[0]}, or use `build`"
             raise ImageError(f"cannot use {name}: {mismatch}; {advice}")
-        terminal.print_message(f"{name}: using the image in the local {kind}")
+        self._fleet.ui.print_message(f"{name}: using the image in the local {kind}")
         return tuple(each for each in variants if each in selected or not wanted)
 
     def _add(self, image: LocalImage) -> PlatformImage:

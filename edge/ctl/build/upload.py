@@ -10,7 +10,8 @@ from edge.ctl.build import folder_cache, hub_images, registry_copy
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.build.resolution import LocalImages
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output import progress_bar
+from edge.ctl.output.interface import Notify
 from edge.ctl.registry.resolver import ImageResolver, Logins
 from edge.ctl.rollout import old_revisions
 from edge.ctl.waiting import loop
@@ -87,7 +88,7 @@ class ImageUploader:
                 except RequestError as error:
                     message = f"{problem}: {error}; nothing was signed"
                     raise RequestError(error.status, error.reason, message) from error
-            wait_for_second_copy(hub, list(wanted))
+            wait_for_second_copy(hub, list(wanted), self._fleet.ui.print_message)
 
     def restore(self, name: str, deployed: Sequence[Workload]) -> list[str]:
         """Upload the lost images of a deployment's revisions that this machine can find.
@@ -114,7 +115,7 @@ class ImageUploader:
                     restored.append(row.image_id)
                 elif pair:
                     lost.append(f"{row.image} ({row.architecture}, {row.image_id[7:19]})")
-            wait_for_second_copy(hub, restored)
+            wait_for_second_copy(hub, restored, self._fleet.ui.print_message)
         return lost
 
     def _signed_image_ids(self, name: str) -> set[str]:
@@ -165,7 +166,9 @@ class ImageUploader:
             tar = image.open_layer(image.index.layers[0].digest)
             folder_cache.store(self._folder_cache, image.index.image_id, tar)
         summary = f"{len(missing)} of {pluralise(len(sizes), 'layer')} new"
-        terminal.print_message(f"{name} ({architecture}): {summary}, {format_size(sent)} uploaded")
+        self._fleet.ui.print_message(
+            f"{name} ({architecture}): {summary}, {format_size(sent)} uploaded"
+        )
 
     def _open_bases(
         self, hub: BlobClient, image_id: str, kept: Sequence[str]
@@ -181,7 +184,7 @@ class ImageUploader:
         return {}
 
 
-def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
+def wait_for_second_copy(hub: BlobClient, images: Sequence[str], notify: Notify) -> None:
     """Wait until a follower hub has the images, or warn that only the leader has them."""
     copy: BestEffort[BlobQueryResult] = BestEffort(
         name="the copy to a second hub",
@@ -200,7 +203,7 @@ def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
     if result.single_copy:
         count = pluralise(len(result.single_copy), "image")
         problem = f"only the leader hub has {count} so far: no follower has made a second copy"
-        terminal.print_message(f"warning: {problem}; see `edgectl doctor`")
+        notify(f"warning: {problem}; see `edgectl doctor`")
 
 
 def warn_about_missing_images(fleet: Fleet, workloads: Sequence[Workload]) -> None:
@@ -210,4 +213,4 @@ def warn_about_missing_images(fleet: Fleet, workloads: Sequence[Workload]) -> No
         stored = hub.query(images=wanted).images
         for name in sorted({e.reference for key, (e, _) in wanted.items() if key not in stored}):
             problem = f"the hub no longer has {name}, so a device that lacks it may not start it"
-            terminal.print_message(f"warning: {problem}; {PUSH_ADVICE}")
+            fleet.ui.print_message(f"warning: {problem}; {PUSH_ADVICE}")

@@ -29,6 +29,7 @@ PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
 PRELOADED_MODULES = (
     *(f"edge.ctl.commands.{name}" for name in PRELOADED_COMMANDS),
     # Modules that a deploy otherwise imports while it waits for the hub.
+    "edge.ctl.commands.shared.confirmation",
     "edge.ctl.deploy.pipeline",
     "edge.ctl.deploy.submission",
     "edge.ctl.deploy.loading.manifests",

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 import click
 
 from edge.api.alerts import AlertRow
-from edge.ctl import listing
+from edge.ctl.commands.shared import listing
+from edge.ctl.commands.shared.listing import ListCommand
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.listing import ListCommand
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 

@@ -1,6 +1,8 @@
 """`edgectl apply`, `pin` and `show`: deploy a folder, pin image digests, print a manifest."""
 
 import shlex
+import sys
+from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
@@ -8,16 +10,19 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
-from edge import files
+from edge import files, rollout_status
 from edge.ctl.apply import changeset, export, mounted_files, promotion
+from edge.ctl.apply.changeset import ChangeSet
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.loading import deployed_reading, local_folders
 from edge.ctl.deploy.previews import data_warnings, evictions
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides
-from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
@@ -29,7 +34,9 @@ from edge.ctl.options import (
     scope_options,
 )
 from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import ConfigError
+from edge.text_utils import join_truncated, pluralise
 
 
 @click.command()
@@ -89,19 +96,20 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         for draft in drafts:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge in the Compose file"
-            submission.confirm_data_location(draft, is_yes=yes, advice=advice)
+            confirmation.confirm_data_location(draft, is_yes=yes, advice=advice)
             if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
         for warning in evictions.label_eviction_warnings(fleet, change.nodes):
             terminal.print_message(f"warning: {warning}")
-        changeset.confirm_changes(change, fleet_name, is_yes=yes)
+        _confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
         workloads = (each for draft in change.drafts for each in draft.deployment.workloads)
-        write_pinned_builds(manifest_folder, workloads)
+        if message := write_pinned_builds(manifest_folder, workloads):
+            terminal.print_message(message)
         watched = change.watched_deploys
-        changeset.watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
+        _watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
 
@@ -157,3 +165,33 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     for path, entry in mounted.items():
         local_folders.write_entry(into / path, entry)
         terminal.print_message(f"{into / path}")
+
+
+def _confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
+    """Ask for confirmation on a terminal; without one, deletions require ``--yes``."""
+    if is_yes or not change.count:
+        return
+    if sys.stdin.isatty():
+        question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
+        click.confirm(question, abort=True, err=True)
+    elif change.deletions:
+        names = join_truncated(each.name for each in change.deletions)
+        raise CommandExit(ExitCode.FAILURE, f"cannot delete {names}: confirm with --yes")
+
+
+def _watch_deployments(
+    fleet: Fleet, drafts: Sequence[PreparedDeploy], timeout: float | None, *, allow_unplaced: bool
+) -> None:
+    """Watch each deployment until its rollout finishes; then raise if any of them failed."""
+    failed: list[CommandExit] = []
+    for draft in drafts:
+        if draft.has_failed:
+            retry = rollout_status.retry_command(draft.plan.name, draft.plan.version)
+            terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
+        try:
+            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
+        except CommandExit as error:
+            terminal.print_message(str(error))
+            failed.append(error)
+    if failed:
+        raise CommandExit(failed[0].code, f"{len(failed)} of {len(drafts)} deployments failed")

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import click
 
+from edge.ctl.commands.shared import input_files
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy.loading import default_file, manifests
+from edge.ctl.deploy.loading import manifests
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal, toml
 
@@ -22,7 +23,7 @@ def convert(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) 
     Ignored keys and differences in behaviour are reported on stderr. No fleet is
     needed.
     """
-    result = manifests.convert_compose(*default_file.choose(file, compose))
+    result = manifests.convert_compose(*input_files.choose(file, compose))
     if opts.is_json:
         terminal.print_data(opts.format_data(result.content))
     else:

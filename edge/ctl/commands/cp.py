@@ -6,11 +6,12 @@ from pathlib import Path, PurePosixPath
 
 import click
 
+from edge.ctl.commands.shared import backups
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import archive, backups, call_client, targets, volumes
+from edge.ctl.remote import archive, call_client, targets, volumes
 from edge.ctl.remote.stream import DeviceStream
 from edge.remote import bodies
 from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest

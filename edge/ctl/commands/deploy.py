@@ -4,14 +4,13 @@ Modules are imported just before they are needed, so that the deployment reaches
 """
 
 import os
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from edge.ctl import options
-from edge.ctl.deploy.loading import default_file
+from edge.ctl.commands.shared import input_files
 from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
@@ -64,13 +63,13 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     the meantime.
     """
     given = compose
-    file, compose = default_file.choose(file, given)
+    file, compose = input_files.choose(file, given)
     if watch:
         if scope is not None:
             raise click.UsageError("hand the deployment over first, without --watch")
         if opts.is_json or str(file) == "-" or not hasattr(os, "fork"):
             raise click.UsageError("--watch needs a FILE, text output, and Linux or macOS")
-        from edge.ctl.autodeploy import session
+        from edge.ctl.commands.autodeploy import session
 
         flags = {"is_yes": yes, "allow_unplaced": allow_unplaced}
         flags["discovers_files"] = compose.is_discovered
@@ -98,24 +97,28 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         fleet.prefetch_hub_responses(
             *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
         )
+        from edge.ctl.commands.shared import confirmation
         from edge.ctl.deploy import pipeline, submission
-        from edge.ctl.deploy.loading import deployed_reading, manifests
+        from edge.ctl.deploy.loading import deployed_reading
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
-        parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
+        parsed = input_files.load(file, deployed_reading.with_lookup(fleet, compose))
         draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_yes=yes)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 
-            folder.warn_about_bypassed_pins(file.parent, draft.deployment.workloads)
+            for warning in folder.bypassed_pin_warnings(file.parent, draft.deployment.workloads):
+                terminal.print_message(warning)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
-        submission.confirm_data_location(draft, is_yes=yes, advice="choose a device with --on NODE")
-        submission.confirm_deploy(draft, is_yes=yes)
+        confirmation.confirm_data_location(
+            draft, is_yes=yes, advice="choose a device with --on NODE"
+        )
+        confirmation.confirm_deploy(draft, is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         status = submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
@@ -159,8 +162,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
             raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
         for line in effects:
             terminal.print_message(f"  {line}")
-        if not yes and sys.stdin.isatty():
-            click.confirm(f"Delete {name}?", abort=True, err=True)
+        terminal.confirm_or_abort(f"Delete {name}?", is_yes=yes)
         tombstone = fleet.build_deployment_tombstone(name)
         fleet.submit(tombstone)
         watch.wait_for_deletion(fleet.hub, name, tombstone.version, timeout)

@@ -7,11 +7,12 @@ from contextlib import nullcontext
 import click
 
 from edge.api.nodes import ReplicaRow
+from edge.ctl.commands.shared import console
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import call_client, console, targets
+from edge.ctl.remote import call_client, targets
 from edge.remote.bodies import ExecRequest
 from edge.virtual_machines import CONSOLE_PROGRAM
 

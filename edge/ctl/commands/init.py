@@ -7,7 +7,8 @@ from pathlib import Path
 import click
 
 from edge import manifest
-from edge.ctl.deploy.loading import default_file, images, scaffold
+from edge.ctl.commands.shared import input_files
+from edge.ctl.deploy.loading import images, scaffold
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.options import GlobalOptions, global_options
@@ -30,7 +31,7 @@ def init(opts: GlobalOptions, image: str | None) -> None:
 
     No fleet is needed, and an existing file is never overwritten.
     """
-    path = Path(default_file.MANIFEST_NAME)
+    path = Path(input_files.MANIFEST_NAME)
     if os.path.lexists(path):
         raise ConfigError(f"cannot create {path}: it already exists; edit it, or remove it first")
     folder = Path.cwd().name
@@ -39,7 +40,7 @@ def init(opts: GlobalOptions, image: str | None) -> None:
     else:
         starter = scaffold.from_image(folder, image, _read_image_config(image, opts.context))
     warnings = [*starter.warnings]
-    if names := default_file.existing_names():
+    if names := input_files.existing_names():
         warnings.append(f"`edgectl deploy` now uses {path} instead of {names[0]}")
     _create(path, scaffold.format_scaffold(starter))
     for warning in warnings:
@@ -62,7 +63,7 @@ def _read_image_config(image: str, context_name: str | None) -> OciStartupConfig
         raise ManifestError(str(error)) from error
     if not (context_name or contexts.selected_context_name(contexts.load())):
         cache = contexts.home_folder() / images.REGISTRY_CACHE_FOLDER
-        return ImageResolver(cache).startup_config(reference, {})
+        return ImageResolver(cache, notify=terminal.print_message).startup_config(reference, {})
     with open_fleet(context_name) as fleet:
         resolver = images.image_resolver(fleet)
         try:

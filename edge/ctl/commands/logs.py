@@ -92,7 +92,7 @@ def logs(
         tail = DEFAULT_TAIL
     lines = None if tail is None or tail < 0 else tail
     if flags["system"]:
-        from edge.ctl.logs.journal import print_journal
+        from edge.ctl.commands.shared.journal import print_journal
         from edge.remote.bodies import JournalRequest
 
         choices = {key: flags[key] for key in ("follow", *SYSTEM_OPTIONS)}
@@ -103,10 +103,10 @@ def logs(
     pairs = [pair for each in labels for pair in each.items()]
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(name), calls=1)
+        from edge.ctl.commands.shared.log_printer import LogPrinter
         from edge.ctl.logs import formatting, selection
         from edge.ctl.logs.formatting import LogFormatter
         from edge.ctl.logs.lines import LogLine, LogTarget
-        from edge.ctl.logs.log_printer import LogPrinter
         from edge.ctl.remote import call_client
         from edge.remote.bodies import DeviceLogsRequest
 

@@ -8,6 +8,7 @@ import click
 
 from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.commands.shared.rotation_advice import print_rotation_advice
 from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -19,7 +20,6 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status, move_checks
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
-from edge.ctl.secrets.rotation_advice import print_rotation_advice
 from edge.ctl.waiting import loop, moves, watch
 from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
 from edge.ctl.waiting.moves import MoveTracker

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from edge.ctl.commands.shared import input_files
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy.loading import default_file
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
@@ -55,7 +55,7 @@ def plan(
     If FILE is a folder, show this for each manifest that `edgectl apply` would deploy.
     """
     with errors_exit_as_failure(exit_code=exit_code):
-        file, compose = default_file.choose(file, compose)
+        file, compose = input_files.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy.previews import data_warnings, download_sizes, plan_text
 
@@ -84,7 +84,7 @@ def diff(
     FILE defaults to tutti.toml or the Compose file in the current folder.
     """
     with errors_exit_as_failure(exit_code=exit_code):
-        file, compose = default_file.choose(file, compose)
+        file, compose = input_files.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy.previews import plan_text
 
@@ -121,9 +121,8 @@ def _plan_drafts(
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import pipeline
-    from edge.ctl.deploy.loading import manifests
 
-    parsed = manifests.load_manifest(file, compose)
+    parsed = input_files.load(file, compose)
     drafts = (pipeline.prepare_from_manifest(fleet, parsed, compose, is_dry=True),)
     return drafts, _secret_changes(drafts)
 

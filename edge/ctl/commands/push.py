@@ -6,8 +6,9 @@ import click
 
 from edge.ctl.apply import fleet_file, folder
 from edge.ctl.build import hub_images
+from edge.ctl.commands.shared import input_files
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy.loading import default_file, deployed_reading, images, manifests
+from edge.ctl.deploy.loading import deployed_reading, images
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
@@ -39,7 +40,7 @@ def push(
             raise click.UsageError("--from copies every missing image; leave out FILE")
         _push_from_device(opts, source)
         return
-    file, compose = default_file.choose(file, compose)
+    file, compose = input_files.choose(file, compose)
     with open_fleet(opts.context) as fleet:
         compose = deployed_reading.with_lookup(fleet, compose)
         if file.is_dir():
@@ -48,10 +49,11 @@ def push(
             for warning in content.warnings:
                 terminal.print_message(warning)
             workloads, lost = _push(fleet, content.manifests, content.fleet.labels)
-            folder.write_pinned_builds(content, workloads)
+            if message := folder.write_pinned_builds(content, workloads):
+                terminal.print_message(message)
         else:
             labels = {compose.node: {NODE_LABEL: compose.node}} if compose.node else {}
-            workloads, lost = _push(fleet, (manifests.load_manifest(file, compose),), labels)
+            workloads, lost = _push(fleet, (input_files.load(file, compose),), labels)
     if lost:
         problem = f"the hub still lacks {join_truncated(lost)}, which a current revision needs"
         advice = "push from the machine that built it, use `push --from NODE`, or deploy again"

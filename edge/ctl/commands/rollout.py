@@ -1,7 +1,6 @@
 """`edgectl rollout`: watches, pauses, promotes and rolls back rollouts."""
 
 import math
-import sys
 import time
 from collections.abc import Callable
 from functools import partial
@@ -11,6 +10,7 @@ import msgspec
 
 from edge import rollout_status, secret_rotation
 from edge.ctl.build import origins
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -145,7 +145,7 @@ def roll_back(
     with open_fleet(opts.context) as fleet:
         draft = _draft_rollback(fleet, name, to, is_yes=yes)
         submission.check_schedulable(draft, allow_unplaced=False)
-        submission.confirm_deploy(draft, is_yes=yes, is_shown=True)
+        confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True)
         submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
         steps = deploy_steps(deployed)
@@ -194,8 +194,7 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
             raise CommandExit(ExitCode.FAILURE, refused)
         planned = control.describe_planned_action(view, action, is_unproved=is_unproved)
         terminal.print_message(planned)
-        if not is_yes and sys.stdin.isatty():
-            click.confirm(f"Sign this {action}?", abort=True, err=True)
+        terminal.confirm_or_abort(f"Sign this {action}?", is_yes=is_yes)
         document = _order(fleet, view, action, is_unproved=is_unproved)
         fleet.submit(document)
     terminal.print_message(control.describe_action_result(view, action, is_unproved=is_unproved))

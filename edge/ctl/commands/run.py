@@ -9,12 +9,13 @@ import click
 from msgspec import structs
 
 from edge.api.hub import Event
+from edge.ctl.commands.shared import console
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote import call_client, console, targets
+from edge.ctl.remote import call_client, targets
 from edge.errors import ConfigError
 from edge.model import MESSAGE_MAX
 from edge.remote.bodies import RunJobRequest

@@ -172,8 +172,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         replicas = fleet.snapshot.replicas(owner)
         running = current_revision.fetch_all_running(fleet, replicas)
         removal.require_unused(fleet, name, replicas, [e[owner] for e in running if owner in e])
-        if not yes and sys.stdin.isatty():
-            click.confirm(f"Permanently remove secret {name}?", abort=True, err=True)
+        terminal.confirm_or_abort(f"Permanently remove secret {name}?", is_yes=yes)
         fleet.submit(*documents)
     terminal.print_message(f"{name}: removed")
     if revoked := [row.name for row in holders if row.state == "revoked"]:
@@ -219,7 +218,7 @@ def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> Secret
     fleet.snapshot.secrets(prefix)
     fleet.snapshot.deployments()
     rows = fleet.snapshot.status()
-    ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=yes)
+    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes, is_yes=yes)
     return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
 
 

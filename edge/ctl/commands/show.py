@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from edge.api.blobs import ImageRow
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl import listing
 from edge.ctl.commands import maintenance
+from edge.ctl.commands.shared import listing
+from edge.ctl.commands.shared.listing import ListCommand
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.listing import ListCommand
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment

@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from edge import manifest
-from edge.ctl.deploy.loading import manifests
+from edge.ctl.commands.shared import input_files
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import playback, terminal
@@ -68,7 +68,7 @@ def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     Devices are named n1, n2 and so on. No hub is contacted and nothing is signed.
     """
     settings = msgspec.convert(values, SimulateOptions)
-    parsed = manifests.load_manifest(file)
+    parsed = input_files.load(file)
     if parsed.rollout is not None:
         terminal.print_message(ROLLOUT_NOT_SIMULATED)
     result = _run_with_progress(build_scenario(parsed, settings))

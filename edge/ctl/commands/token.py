@@ -9,16 +9,16 @@ import click
 
 from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
+from edge.ctl.commands.shared import join_file_output
+from edge.ctl.commands.shared.rotation_advice import print_rotation_advice
 from edge.ctl.fleet import approval, join_command
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
-from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
-from edge.ctl.secrets.rotation_advice import print_rotation_advice
 from edge.documents import Member, Node, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 import click
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl import listing
 from edge.ctl.commands import show
+from edge.ctl.commands.shared import listing
+from edge.ctl.commands.shared.listing import ListCommand, RowFetcher
 from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.usage import UsageT, WorkloadUsage
-from edge.ctl.listing import ListCommand, RowFetcher
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import call_client, targets

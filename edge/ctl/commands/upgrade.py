@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.commands.image import RECIPES_OPTION
+from edge.ctl.commands.upgrade_bridge import BridgeOptions, bridge_fleet
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.upgrade import orders, plan, sources, upgrade_file
-from edge.ctl.upgrade.bridge_plan import BridgeOptions, bridge_fleet
 from edge.ctl.upgrade.release_store import LocalRelease
-from edge.ctl.upgrade.session import STREAM, UpgradeSession, confirm
+from edge.ctl.upgrade.session import STREAM, UpgradeSession
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.loop import Poller
 from edge.ctl.waiting.operation import Progress
@@ -120,7 +120,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
         session = UpgradeSession(fleet)
         kinds = set(filter(None, map(plan.device_kind, session.nodes)))
         local = sources.read_packages(fleet, root, packages, kinds, Path(work))
-        local += sources.build_systems(root, recipes.resolve(), kinds)
+        local += sources.build_systems(root, recipes.resolve(), kinds, terminal.print_message)
         resolve = partial(upgrade_file.resolve_waves, rollout, nodes=session.nodes, file=str(file))
         draft = session.draft([each.release for each in local], resolve)
         if draft is session.before and upgrade_file.differs(rollout, draft.rollout):
@@ -229,7 +229,7 @@ def _sign(
         terminal.print_message(line)
     if preview.is_changed:
         session.confirm_replacement(is_yes=is_yes)
-        confirm("Sign this upgrade?", is_yes=is_yes)
+        terminal.confirm_or_abort("Sign this upgrade?", is_yes=is_yes)
     if draft.target:  # also if unchanged, because the hub may have lost a release
         session.upload(draft, local)
     if preview.is_changed:
@@ -251,7 +251,7 @@ def _run_action(
         order = order if session.trusted else replace(order, fallback=())  # or `undo` would sign it
         if skipped := sorted({*order.skipped} - {*before.skipped}):
             terminal.print_message(f"warning: the upgrade will skip {', '.join(skipped)}")
-        confirm(f"{action.capitalize()} upgrade {before.target}?", is_yes=is_yes)
+        terminal.confirm_or_abort(f"{action.capitalize()} upgrade {before.target}?", is_yes=is_yes)
         version = fleet.store.next_document_version(STREAM)
         order = replace(order, version=version, issued_at=fleet.now())
         fleet.submit(order)

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 import click
 from msgspec import Struct
 
+from edge.ctl.commands.shared import input_files
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy.loading import default_file
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode, exit_code_for
@@ -41,7 +41,7 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
     Use `edgectl plan` to also check images, secrets and placement.
     """
     if not files:
-        file, compose = default_file.choose(None, compose)
+        file, compose = input_files.choose(None, compose)
         files = (file,)
     if compose != compose.for_folder() and any(file.is_dir() for file in files):
         raise click.UsageError(
@@ -80,7 +80,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
         for warning in content.warnings:
             terminal.print_message(warning)
     else:
-        loaded = (manifests.load_manifest(path, compose),)
+        loaded = (input_files.load(path, compose),)
     for each in loaded:
         manifests.check_size(each)
         _check_mounts(each)

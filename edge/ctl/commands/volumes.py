@@ -5,11 +5,12 @@ from pathlib import Path
 
 import click
 
+from edge.ctl.commands.shared import backups
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import backups, call_client, data_holders, volumes
+from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.volumes import table, versions
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.text_utils import join_truncated
@@ -212,7 +213,6 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         draft = prepare_volume_reattach(fleet, volume)
         terminal.print_message(f"{volume.slot} moves from {volume.runs_on} to {volume.node}")
         terminal.print_message(f"warning: {volume.reattach_warning}")
-        if not yes and sys.stdin.isatty():
-            click.confirm("Move the replica?", abort=True, err=True)
+        terminal.confirm_or_abort("Move the replica?", is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         watch.wait_for_revision(fleet, deploy.deploy_steps(draft.deployment), timeout)

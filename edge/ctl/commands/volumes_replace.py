@@ -8,13 +8,14 @@ from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import volumes_promote
+from edge.ctl.commands.shared import backups
 from edge.ctl.commands.volumes_promote import PreparedPromotion
 from edge.ctl.deploy import reattach
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import backups, data_holders, volumes
+from edge.ctl.remote import data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow

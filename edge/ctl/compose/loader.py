@@ -15,7 +15,7 @@ from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.output import terminal, toml
+from edge.ctl.output import toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
@@ -50,11 +50,9 @@ def convert_and_validate(
 
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
-    """Return a Compose file as a manifest with its files, and print the notices."""
+    """Return a Compose file as a manifest with its files and notices."""
     result, parsed = _load_with_fallback(text, file, files, options)
-    for item in result.notices:
-        terminal.print_message(item)
-    return builds.with_secret_defaults(parsed, result.variables)
+    return builds.with_secret_defaults(replace(parsed, notices=result.notices), result.variables)
 
 
 def _load_with_fallback(

@@ -15,7 +15,6 @@ from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.current_revision import CurrentRevision
@@ -61,7 +60,7 @@ def prepare_reassignment(
     current = progress.effective
     if progress.is_rolled_back:
         basis = f"the new revision is based on revision {current.version}"
-        terminal.print_message(f"revision {newest.version} was rolled back, so {basis}")
+        fleet.ui.print_message(f"revision {newest.version} was rolled back, so {basis}")
     elif not progress.is_done:
         _require_no_rollout(rows, progress, problem)
     revision = fleet.store.next_document_version(current.stream)

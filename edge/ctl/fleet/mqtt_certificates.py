@@ -7,7 +7,6 @@ from msgspec import Struct
 
 from edge import documents, envelope, files, names, sealing, tls
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
 from edge.documents import CertificateRequest, Document
 from edge.errors import ConfigError, WireError
 from edge.sealing import SigningKey
@@ -82,7 +81,7 @@ def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
         return
     stored = fetch_unverified_document(fleet, stream)
     if stored is None or stored.counter < head.counter:
-        terminal.print_message(
+        fleet.ui.print_message(
             f"warning: the hub lost its record of an earlier certificate for {name}, "
             f"so it is valid again; to block it, run `edgectl mqtt revoke {name}` "
             "and use another name"

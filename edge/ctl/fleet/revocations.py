@@ -1,12 +1,7 @@
 """Builds the next version of the fleet's revocation list."""
 
-from contextlib import suppress
-
-import click
-
 from edge import trust
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Revocation
 from edge.trust import Accepted
@@ -43,16 +38,15 @@ def _adopt_rejected_list(fleet: Fleet) -> None:
 
 def _confirm(fleet: Fleet, document: Revocation) -> None:
     """Ask even with `--yes`: a stolen key and a hostile hub could add or omit entries."""
-    terminal.print_message("a key that is no longer trusted signed the hub's revocation list:")
+    fleet.ui.print_message("a key that is no longer trusted signed the hub's revocation list:")
     listed = {row.id: f"the hub calls it {row.name}" for row in fleet.snapshot.nodes()}
     for device in document.devices:
         enrolled = fleet.ledger.members.get(device)
         name = enrolled.member.name if enrolled else listed.get(device, "name unknown")
-        terminal.print_message(f"  device {device} ({name})")
+        fleet.ui.print_message(f"  device {device} ({name})")
     for token in document.vouchers:
-        terminal.print_message(f"  join token {token}, and the devices that it admitted")
-    with suppress(click.Abort):  # its message would suggest --yes
-        if click.confirm("Is this list correct and complete?", err=True):
-            return
+        fleet.ui.print_message(f"  join token {token}, and the devices that it admitted")
+    if fleet.ui.is_confirmed("Is this list correct and complete?"):
+        return
     advice = "run the command again in a terminal, and confirm the earlier revocations"
     raise CommandExit(ExitCode.FAILURE, f"nothing was signed; {advice}")

@@ -20,5 +20,8 @@ class UserInterface(Protocol):
     def is_interactive(self) -> bool:
         """Return whether somebody is there to answer questions."""
 
-    def confirm(self, question: str, *, abort: bool = False) -> bool:
-        """Ask a yes-or-no question; with ``abort``, a no ends the command."""
+    def confirm(self, question: str) -> bool:
+        """Ask a yes-or-no question; without an answer, the command ends."""
+
+    def is_confirmed(self, question: str) -> bool:
+        """Like `confirm`, but no answer counts as a no."""

@@ -50,6 +50,20 @@ def is_interactive() -> bool:
     return sys.stdin.isatty()
 
 
-def confirm(question: str, *, abort: bool = False) -> bool:
-    """Ask a yes-or-no question; with ``abort``, a no ends the command."""
-    return click.confirm(question, abort=abort, err=True)
+def confirm(question: str) -> bool:
+    """Ask a yes-or-no question; without an answer, the command ends."""
+    return click.confirm(question, err=True)
+
+
+def is_confirmed(question: str) -> bool:
+    """Like `confirm`, but no answer counts as a no, for questions that ``--yes`` cannot answer."""
+    try:
+        return confirm(question)
+    except click.Abort:
+        return False
+
+
+def confirm_or_abort(question: str, *, is_yes: bool) -> None:
+    """End the command if the user declines. A script is not asked."""
+    if not is_yes and is_interactive():
+        click.confirm(question, abort=True, err=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 
 from edge import files
-from edge.ctl.output import terminal
+from edge.ctl.output.interface import Notify
 from edge.ctl.registry import auth_files
 from edge.ctl.registry.auth_files import AuthFile, CredentialHelper
 from edge.errors import ConfigError
@@ -22,9 +22,10 @@ CREDENTIAL_HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a 
 class LocalLogins:
     """Finds registry logins on this machine, reading each auth file only once."""
 
-    def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
+    def __init__(self, environment: Mapping[str, str] = os.environ, *, notify: Notify) -> None:
         """Use ``environment`` to locate the auth files and to run credential helpers."""
         self._environment = environment
+        self._notify = notify
         self._home = environment.get("HOME") or str(Path.home())
         self._helper_results: dict[tuple[str, str], RegistryAccess | None] = {}
 
@@ -64,7 +65,7 @@ class LocalLogins:
                 text = files.read(Path(path), at_most=MAX_AUTH_FILE_BYTES)
                 parsed.append(auth_files.parse_auth_file(text or b"", path))
             except ConfigError as error:
-                terminal.print_message(f"warning: {error}; continuing without it")
+                self._notify(f"warning: {error}; continuing without it")
         return tuple(parsed)
 
     def _query_helper(self, helper: CredentialHelper) -> RegistryAccess | None:
@@ -93,7 +94,7 @@ class LocalLogins:
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             problem = f"cannot ask {program} for the login of {server}: {_reason(error)}"
-            terminal.print_message(f"warning: {problem}; continuing without it")
+            self._notify(f"warning: {problem}; continuing without it")
             return None
         return auth_files.parse_helper_output(done.stdout) if done.returncode == 0 else None
 

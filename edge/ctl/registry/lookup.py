@@ -12,7 +12,7 @@ import tarfile
 from collections.abc import Callable, Collection, Iterable
 from typing import IO, TypeVar
 
-from edge.ctl.output import terminal
+from edge.ctl.output.interface import Notify
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DIGEST_PATTERN, OciDescriptor, OciManifest
 from edge.ctl.registry.manifest_cache import ManifestCache
@@ -56,8 +56,11 @@ class RegistryAccessError(ManifestError):
 class ImageLookup:
     """Queries registries sequentially, with one persistent connection to each."""
 
-    def __init__(self, find_access: RegistryLoginFinder, cache: ManifestCache) -> None:
+    def __init__(
+        self, find_access: RegistryLoginFinder, cache: ManifestCache, notify: Notify
+    ) -> None:
         self._find_access = find_access
+        self._notify = notify
         self._cache = cache
         self._clients: dict[tuple[str, RegistryAccess], RegistryClient] = {}
         self._unreachable_mirrors: set[str] = set()
@@ -168,7 +171,7 @@ class ImageLookup:
             return
         self._unreachable_mirrors.add(mirror.registry)
         problem = f"cannot use the mirror of {registry}: {error}"
-        terminal.print_message(f"warning: {problem}; continuing without it")
+        self._notify(f"warning: {problem}; continuing without it")
 
     def _repository(self, source: PullSource) -> "_Repository":
         key = (source.registry, source.access)

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from edge.ctl.output.interface import Notify
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.logins import LocalLogins
@@ -87,16 +88,19 @@ class ImageResolver:
         insecure: Iterable[str] = (),
         environment: Mapping[str, str] = os.environ,
         mirrored: Logins | None = None,
+        *,
+        notify: Notify,
     ) -> None:
         """Create a resolver that caches registry responses in ``folder``.
 
         ``insecure`` lists the registries that may be accessed without TLS. ``mirrored`` maps a
-        registry's name to the mirror that is tried first.
+        registry's name to the mirror that is tried first. ``notify`` receives warnings.
         """
         self.cache = ManifestCache(folder)
         self._insecure = frozenset(insecure)
         self._mirrors = mirrored or {}
-        self._logins = LocalLogins(environment)
+        self._logins = LocalLogins(environment, notify=notify)
+        self._notify = notify
         self.non_public: set[str] = set()
         """Images whose registry needed a login or other non-default access settings."""
 
@@ -238,7 +242,7 @@ class ImageResolver:
                 self.non_public.add(image)
             return settings
 
-        return closing(ImageLookup(find_access, self.cache))
+        return closing(ImageLookup(find_access, self.cache, self._notify))
 
 
 def _resolve_all(

@@ -11,7 +11,6 @@ from edge.ctl.build import engine, hub_images
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.deploy.loading import image_defaults, images
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.registry.lookup import RegistryAccessError
 from edge.documents import Deployment
@@ -69,7 +68,7 @@ class ReleaseImages:
         uploads: list[LocalImage] = []
         for name in names:
             kind, local = engine.find_local_image(os.environ, name)
-            terminal.print_message(f"{name}: using the image in the local {kind}")
+            self._fleet.ui.print_message(f"{name}: using the image in the local {kind}")
             uploads += local
         variants: dict[str, PlatformImage] = {}
         for image in uploads:
@@ -90,7 +89,7 @@ class ReleaseImages:
             kept = self._volume_paths(changed)
             if before is None or kept is None:
                 problem = f"cannot compare the VOLUME paths of {old.name}'s old and new image"
-                terminal.print_message(f"warning: {problem}")
+                self._fleet.ui.print_message(f"warning: {problem}")
             elif lost := join_truncated(sorted(before - kept)):
                 problem = f"cannot release {old.name}: the new image has no VOLUME {lost}"
                 raise ImageError(
@@ -109,7 +108,7 @@ class ReleaseImages:
                 config = self._resolver.startup_config_by_id(image.reference, image_id, {})
             except WireError as error:
                 problem = f"cannot read the HEALTHCHECK or CMD of {workload.name}'s new image"
-                terminal.print_message(f"warning: {problem}: {error}")
+                self._fleet.ui.print_message(f"warning: {problem}: {error}")
                 continue
             old = None
             with suppress(EdgeError):  # the registry may have deleted it
@@ -120,7 +119,7 @@ class ReleaseImages:
                 raise ImageError(f"{problem}, and the deployment has the old one; {advice}")
             for changed in image_defaults.list_unapplied_changes(workload, old or config, config):
                 problem = f"{workload.name}: a release does not apply the image's new {changed}"
-                terminal.print_message(f"warning: {problem}; if it is needed, {advice}")
+                self._fleet.ui.print_message(f"warning: {problem}; if it is needed, {advice}")
 
     def upload(self, running: Deployment, new: Mapping[str, Image]) -> None:
         """Upload the new images that the hub must store."""

@@ -5,18 +5,16 @@ site, join time and the ID that the device itself displays, so the user can reco
 before any secret is encrypted for it.
 """
 
-import sys
 from collections.abc import Iterable, Mapping, Sequence
-
-import click
 
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.interface import UserInterface
 from edge.ctl.secrets.eligibility import ApprovalPrompt
 from edge.documents import Node
 from edge.text_utils import join_truncated
@@ -24,7 +22,9 @@ from edge.text_utils import join_truncated
 APPROVE_DEVICES_HINT = "if the devices are yours, run `edgectl node approve` for each, or add --yes"
 
 
-def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:
+def make_approval_prompt(
+    ui: UserInterface, rows: Iterable[NodeRow], *, is_yes: bool
+) -> ApprovalPrompt:
     """Return a function that asks the user to approve new devices.
 
     Without a terminal, the devices are approved only with ``--yes``.
@@ -32,15 +32,15 @@ def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPr
     joined = {row.id: row.joined_at for row in rows}
 
     def ask(devices: Sequence[EnrolledDevice]) -> bool:
-        terminal.print_message("these devices are not approved yet:")
+        ui.print_message("these devices are not approved yet:")
         for device in devices:
-            terminal.print_message(f"  {describe_device(device, joined.get(device.id, 0.0))}")
+            ui.print_message(f"  {describe_device(device, joined.get(device.id, 0.0))}")
         if is_yes:
             return True
-        if not sys.stdin.isatty():
-            terminal.print_message(f"warning: these devices get no secrets: {APPROVE_DEVICES_HINT}")
+        if not ui.is_interactive():
+            ui.print_message(f"warning: these devices get no secrets: {APPROVE_DEVICES_HINT}")
             return False
-        return click.confirm("Approve these devices to receive secrets?", err=True)
+        return ui.confirm("Approve these devices to receive secrets?")
 
     return ask
 
@@ -88,7 +88,7 @@ def _approve_new_devices(
         elif device.node is None:
             advice = f"if the device is yours, run `edgectl node approve {device.name}`"
             raise CommandExit(ExitCode.FAILURE, f"cannot use {device.name}: {why}; {advice}")
-    ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
+    ask = make_approval_prompt(fleet.ui, rows.nodes, is_yes=is_yes)
     if offered and ask(offered):
         return {device.id for device in offered}
     if unknown := [device.name for device in offered if device.node is None]:

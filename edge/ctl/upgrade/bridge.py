@@ -16,7 +16,7 @@ from edge.api.nodes import NodeRow
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output import progress_bar
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
 from edge.ctl.upgrade import bridge_jobs
@@ -67,7 +67,7 @@ def remove_jobs(fleet: Fleet, nodes: Collection[str]) -> None:
             with call_client.open_call(fleet, node, "volume-remove", volume) as stream:
                 stream.wait_for_end()
         except EdgeError as error:
-            terminal.print_message(f"warning: {volume.title}@{node} remains: {error}")
+            fleet.ui.print_message(f"warning: {volume.title}@{node} remains: {error}")
 
 
 class Bridge(Struct, kw_only=True):
@@ -109,14 +109,18 @@ class Bridge(Struct, kw_only=True):
         status = self._settled_status(node, JOB_TIMEOUT, may_be_switching=True)
         self.visited.append(node)
         if status.system == "none":
-            terminal.print_message(f"{node}: skipped, as it does not run an image; use apt there")
+            self.fleet.ui.print_message(
+                f"{node}: skipped, as it does not run an image; use apt there"
+            )
         elif status.system == "old" and not status.is_switching:
             for key in status.lost_options(self.order):
-                terminal.print_message(f"warning: {node} loses its {key}, which the file lacks")
+                self.fleet.ui.print_message(
+                    f"warning: {node} loses its {key}, which the file lacks"
+                )
             if problem := self._install(node, status):
                 self.failures.append(f"cannot install on {node}: {problem}")
                 return False
-            terminal.print_message(f"{node}: installing; it will reboot into the new system")
+            self.fleet.ui.print_message(f"{node}: installing; it will reboot into the new system")
         return status.system != "none"
 
     def _install(self, node: str, status: DeviceStatus) -> str:
@@ -162,12 +166,12 @@ class Bridge(Struct, kw_only=True):
         status = self._settled_status(node, timeout, may_be_switching=False)
         if status.system != "new":
             for line in status.log:
-                terminal.print_message(f"  {sanitise_output(line)}")
+                self.fleet.ui.print_message(f"  {sanitise_output(line)}")
             self.failures.append(f"{node} is still on its old system: {status.failure}")
         elif status.record.candidate != release_id(self.order.release):
             self.failures.append(f"{node} has committed the release of an earlier run")
         else:
-            terminal.print_message(f"{node}: committed")
+            self.fleet.ui.print_message(f"{node}: committed")
             self.committed.append(node)
 
     def _settled_status(self, node: str, timeout: float, *, may_be_switching: bool) -> DeviceStatus:

@@ -14,7 +14,8 @@ from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache
 from edge.ctl.deploy.previews.download_sizes import ESTIMATE_LEVEL
 from edge.ctl.home import contexts
-from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output import progress_bar
+from edge.ctl.output.interface import Notify
 from edge.documents.upgrades import Release
 from edge.errors import EdgeError
 from edge.image.releases import find_cached_release
@@ -87,17 +88,17 @@ def changed_packages(old: LocalRelease, new: LocalRelease) -> tuple[str, ...]:
     return ()
 
 
-def upload_bases(hub: BlobClient, running: Iterable[str]) -> None:
+def upload_bases(hub: BlobClient, running: Iterable[str], notify: Notify) -> None:
     """Upload the cached releases that devices run, so that the hub can make deltas from them."""
     for local in filter(None, map(find_in_cache, running)):
         try:
-            upload(hub, local, None)
+            upload(hub, local, None, notify)
         except (EdgeError, OSError) as error:
             problem = f"cannot upload the running release of {local.release.system}: {error}"
-            terminal.print_message(f"warning: {problem}; devices will download more")
+            notify(f"warning: {problem}; devices will download more")
 
 
-def upload(hub: BlobClient, local: LocalRelease, base: LocalRelease | None) -> None:
+def upload(hub: BlobClient, local: LocalRelease, base: LocalRelease | None, notify: Notify) -> None:
     """Upload the blobs that the hub lacks, as deltas against ``base`` if the hub has that."""
     release = local.release
     index = release_index(local.release)
@@ -116,7 +117,7 @@ def upload(hub: BlobClient, local: LocalRelease, base: LocalRelease | None) -> N
             size = max(blob.size, 1)
             sent += hub.upload_blob(blob.digest, file, bases, lambda n: report(step, n / size))  # noqa: B023
     hub.upload_index(index)
-    terminal.print_message(f"{label}: {format_size(sent)} uploaded")
+    notify(f"{label}: {format_size(sent)} uploaded")
 
 
 def _open_bases(stack: ExitStack, base: LocalRelease | None, name: str) -> dict[str, BinaryIO]:

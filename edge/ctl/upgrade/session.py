@@ -1,17 +1,13 @@
 """Fetches the fleet's state for an upgrade, and previews, uploads and signs a new one."""
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
-
-import click
 
 from edge.api.nodes import NodeRow
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.build.upload import wait_for_second_copy
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.upgrade import orders, plan, release_store
 from edge.ctl.upgrade.plan import RebootInput, ReleasePlan, UpgradePlan
@@ -59,10 +55,12 @@ class UpgradeSession:
         """
         usable = [e for e in offered if any(not plan.left_out_reason(n, [e]) for n in self.nodes)]
         for each in (each for each in offered if each not in usable):
-            terminal.print_message(f"note: no device takes {each.system} ({each.architecture})")
+            self.fleet.ui.print_message(
+                f"note: no device takes {each.system} ({each.architecture})"
+            )
         if not usable:
             for line in plan.format_left_out(self._left_out(offered)):
-                terminal.print_message(line)
+                self.fleet.ui.print_message(line)
             raise ConfigError("cannot upgrade: no device can take a release; nothing was signed")
         plan.check_hub_version(self.fleet.snapshot.hub_info(), usable)
         groups = [plan.devices_to_change(each, self.nodes) for each in usable]
@@ -113,8 +111,8 @@ class UpgradeSession:
         """Warn that a new upgrade replaces an unfinished one, which needs a confirmation."""
         if self.progress.phase in orders.UNFINISHED_PHASES:
             state = f"upgrade {self.progress.target} is not finished ({self.progress.phase})"
-            terminal.print_message(f"warning: {state}, and the new one replaces it")
-            if not (is_yes or sys.stdin.isatty()):
+            self.fleet.ui.print_message(f"warning: {state}, and the new one replaces it")
+            if not (is_yes or self.fleet.ui.is_interactive()):
                 raise CommandExit(ExitCode.FAILURE, f"{state}; confirm with --yes")
 
     def upload(self, upgrade: Upgrade, local: Sequence[LocalRelease]) -> None:
@@ -123,16 +121,20 @@ class UpgradeSession:
             for release in upgrade.releases:
                 running = self._running_releases(release)
                 found = _find(release, local)
-                release_store.upload_bases(hub, running)
+                release_store.upload_bases(hub, running, self.fleet.ui.print_message)
                 try:
                     if found:
-                        release_store.upload(hub, found, _first_cached(running))
+                        release_store.upload(
+                            hub, found, _first_cached(running), self.fleet.ui.print_message
+                        )
                         release_store.add_to_cache(found)
                 except TemporaryError as error:
                     advice = "nothing was signed; run the command again to resume"
                     problem = f"cannot upload {release.system}: {error}"
                     raise type(error)(f"{problem}; {advice}") from error
-            wait_for_second_copy(hub, [release_id(each) for each in upgrade.releases])
+            wait_for_second_copy(
+                hub, [release_id(each) for each in upgrade.releases], self.fleet.ui.print_message
+            )
 
     def _left_out(self, offered: Sequence[Release]) -> dict[str, str]:
         return {e.name: why for e in self.nodes if (why := plan.left_out_reason(e, offered))}
@@ -166,12 +168,6 @@ class UpgradeSession:
             reboots=release.system != PACKAGE_SYSTEM,
             loses=tuple(sorted({e for old in replaced for e in dropped_features(old, release)})),
         )
-
-
-def confirm(question: str, *, is_yes: bool) -> None:
-    """Ask for confirmation on a terminal; as with a deploy, a script is not asked."""
-    if not is_yes and sys.stdin.isatty():
-        click.confirm(question, abort=True, err=True)
 
 
 def _has(offered: Sequence[Release], node: NodeRow) -> bool:

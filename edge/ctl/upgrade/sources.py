@@ -8,7 +8,8 @@ from pathlib import Path
 from edge import files
 from edge.ctl.fleet import join_command
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output import progress_bar
+from edge.ctl.output.interface import Notify
 from edge.ctl.upgrade import debs
 from edge.ctl.upgrade.plan import Kind, kind_of
 from edge.ctl.upgrade.release_store import LocalRelease
@@ -24,17 +25,19 @@ CHECKSUMS_PATH = Path(sys.prefix) / "share" / "packages" / "SHA256SUMS"
 PACKAGE_ADVICE = "pass --package tutti-node_VERSION_ARCH.deb, or an upgrade.toml"
 
 
-def build_systems(root: TomlTable, recipes: Path, kinds: Collection[Kind]) -> list[LocalRelease]:
+def build_systems(
+    root: TomlTable, recipes: Path, kinds: Collection[Kind], notify: Notify
+) -> list[LocalRelease]:
     """Build the releases of the ``[system.NAME]`` tables for which the fleet has devices."""
     found = []
     for system in systems.read_systems(root, Path(root.place.source.file).parent, recipes):
         if (system.name, system.recipe.architecture) not in kinds:
-            terminal.print_message(f"note: no device runs {system.name}, so it is not built")
+            notify(f"note: no device runs {system.name}, so it is not built")
             continue
         if sys.platform != "linux":
             raise ConfigError(f"cannot build {system.name}: that needs a Linux machine")
         if system.recipe.warning:
-            terminal.print_message(f"warning: {system.recipe.warning}")
+            notify(f"warning: {system.recipe.warning}")
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
         found.append(LocalRelease(built.release, built.files))

@@ -15,7 +15,6 @@ from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.deploy.loading import image_defaults
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
-from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES, OciStartupConfig
 from edge.ctl.registry.lookup import RegistryAccessError
@@ -39,7 +38,9 @@ def image_resolver(fleet: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
     context = fleet.context
     cache = contexts.home_folder() / REGISTRY_CACHE_FOLDER
-    return ImageResolver(cache, context.insecure_registries, mirrored=context.mirrors)
+    return ImageResolver(
+        cache, context.insecure_registries, mirrored=context.mirrors, notify=fleet.ui.print_message
+    )
 
 
 def volumes_by_workload(
@@ -156,7 +157,7 @@ class ManifestImages:
             return image_defaults.with_image_defaults(as_written, draft, config)
         except (EdgeError, ValidationError) as error:
             problem = f"cannot use the HEALTHCHECK or CMD of {workload.name}'s released image"
-            terminal.print_message(f"warning: {problem}: {error}")
+            self._fleet.ui.print_message(f"warning: {problem}: {error}")
             return workload
 
     def _resolve_with_hub(
@@ -194,7 +195,7 @@ class ManifestImages:
                 result.append(image_defaults.with_image_defaults(workload, draft, config))
             except (WireError, ValidationError) as error:
                 problem = f"cannot use the HEALTHCHECK or CMD of image {draft.image}"
-                terminal.print_message(f"warning: {problem}: {error}")
+                self._fleet.ui.print_message(f"warning: {problem}: {error}")
                 result.append(workload)
         return tuple(result)
 
@@ -209,7 +210,7 @@ class ManifestImages:
         declared = self._resolver.cached_image_volume_paths((new | old).keys() - remote.keys())
         declared |= self._resolver.fetch_image_volume_paths(remote, logins)
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
-            terminal.print_message(
+            self._fleet.ui.print_message(
                 f"warning: cannot read the configuration of image {name}, "
                 "so its VOLUME paths are not checked for data loss"
             )

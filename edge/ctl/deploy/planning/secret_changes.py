@@ -27,7 +27,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
         return SecretChanges()
 
     rows = request.expected_status(fleet.snapshot)
-    ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=request.is_yes)
+    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes, is_yes=request.is_yes)
     holders = eligibility.load_eligibility(fleet, rows, ask)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_handover:

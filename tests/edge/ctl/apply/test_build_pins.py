@@ -67,11 +67,11 @@ def test_changed_build_settings_cause_a_warning_until_the_next_build(path):
 
 
 @pytest.mark.parametrize("is_pinned", [True, False])
-def test_deploying_another_build_than_the_pinned_one_warns(path, capsys, is_pinned):
+def test_deploying_another_build_than_the_pinned_one_warns(path, is_pinned):
     variants = IMAGE.platforms if is_pinned else IMAGE.platforms[:1]
     folder.write_lock_file(path, {}, {IMAGE.reference: variants}, {})
-    folder.warn_about_bypassed_pins(path, [a.workload(image=IMAGE)])
-    assert bool(capsys.readouterr().err) != is_pinned
+    warnings = folder.bypassed_pin_warnings(path, [a.workload(image=IMAGE)])
+    assert any(warnings) != is_pinned
 
 
 def test_the_settings_in_a_lock_file_of_0_3_0_count_as_unchanged(path):

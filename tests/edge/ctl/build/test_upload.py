@@ -9,6 +9,7 @@ from edge.api.blobs import ImageRevision, ImageRow, ImageStore
 from edge.blobs.image_index import sha256_digest
 from edge.ctl.build import local_images, registry_copy
 from edge.ctl.build.upload import ImageUploader
+from edge.ctl.output import terminal
 from tests.support import blob_hub
 
 
@@ -30,6 +31,7 @@ def uploader(hub, folder, lookup=None, image=None, signed=None):
         ),
         ledger=SimpleNamespace(deployments={"web": signed}, restricted_keys={}),
         snapshot=SimpleNamespace(deployment=lambda _: signed, restricted_keys=dict),
+        ui=terminal,
         now=lambda: 0,
     )
     builder = SimpleNamespace(local_images={}, find_by_id=lambda _: image)

@@ -49,11 +49,11 @@ def test_missing_file_error_has_its_line(folder):
         manifests.load_manifest(path)
 
 
-def test_reports_an_ignored_override_file(folder, capsys):
+def test_reports_an_ignored_override_file(folder):
     for name in ("compose.yaml", "compose.override.yaml"):
         (folder / name).write_text("services: {web: {image: a.b/c}}")
-    manifests.load_manifest(folder / "compose.yaml")
-    assert "compose.override.yaml is ignored" in capsys.readouterr().err
+    (notice,) = manifests.load_manifest(folder / "compose.yaml").notices
+    assert "compose.override.yaml is ignored" in notice
     (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
     (notices,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_COMPOSE_OPTIONS).notices
     assert "compose.override.yml is ignored" in notices

@@ -5,8 +5,9 @@ from msgspec.structs import replace
 
 from edge import manifest, revision_diff
 from edge.ctl.apply import export, mounted_files
+from edge.ctl.commands.shared import input_files
 from edge.ctl.deploy.fitting import downgrade, plaintext
-from edge.ctl.deploy.loading import local_folders, manifests
+from edge.ctl.deploy.loading import local_folders
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.model import Volume
@@ -29,7 +30,7 @@ def load(tmp_path):
         file = tmp_path / "app/compose.yaml"
         file.parent.mkdir(exist_ok=True)
         file.write_text(f"name: app\nservices: {{web: {{image: a.b/c, {service}}}}}\n{top}")
-        return manifests.load_manifest(file).workloads[0].template
+        return input_files.load(file).workloads[0].template
 
     return load
 
@@ -186,7 +187,7 @@ def test_exported_manifest_has_the_same_mounts(load, tmp_path):
         local_folders.write_entry(tmp_path / "out" / path, entry)
     file = tmp_path / "out/app.toml"
     file.write_text(export.export_manifest(builders.deployment("app", workloads=(web,))).text)
-    again = manifests.load_manifest(file).workloads[0].template
+    again = input_files.load(file).workloads[0].template
     for field in ("mounts", "permissions", "volumes"):
         assert getattr(again, field) == getattr(web, field)
 

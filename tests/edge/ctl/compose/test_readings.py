@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.ctl.commands.shared import input_files
 from edge.ctl.compose import readings
 from edge.ctl.deploy.fitting import downgrade
-from edge.ctl.deploy.loading import manifests
 from edge.errors import ManifestError
 from edge.model import Resources
 from tests.support import builders
@@ -18,7 +18,7 @@ def load(tmp_path):
     def run(web, top=LEGACY, other=""):
         file = tmp_path / "shop.yaml"
         file.write_text(f"services: {{web: {{image: a, {web}}}, {other}}}\n{top}")
-        return tuple(each.template for each in manifests.load_manifest(file).workloads)
+        return tuple(each.template for each in input_files.load(file).workloads)
 
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf/a").write_text("table=@{table}\npassword=hunter2")

@@ -1,8 +1,14 @@
 """The copy for Tutti 0.2.0 in the revisions that `edgectl` 0.3.0 signed."""
 
+import pytest
+
+from edge.ctl.deploy import pipeline, submission
+from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
+from edge.ctl.fleet.fleet import open_fleet
 from edge.documents import compatible, schemas
 from tests.support import builders as a
+from tests.support import scripted_site
 from tests.support.compatible import revision_with_copy
 
 
@@ -19,3 +25,23 @@ def test_a_temporary_revision_gives_way_to_a_regular_one():
     revision = a.deployment(temporary=True)
     assert is_revision_unchanged(a.deployment(), revision)
     assert not is_revision_unchanged(revision, a.deployment())
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch, capsysbinary):
+    yield from scripted_site.open_site(tmp_path, monkeypatch, capsysbinary)
+
+
+@pytest.mark.slow
+def test_a_stored_copy_stays_until_a_change_and_the_next_revision_has_none(site):
+    def deploy(workloads):
+        request = DeployRequest(name="web", workloads=workloads, apply_rollout=lambda new, *_: new)
+        with open_fleet() as fleet:
+            submission.sign_and_submit_deploy(fleet, pipeline.prepare_deploy(fleet, request))
+        return site.ledger.deployments["web"]
+
+    stored = revision_with_copy()
+    assert not site.hub.submit(stored)
+    assert deploy(stored.workloads) == stored
+    changed = deploy((a.workload(internal=True, replicas=2),))
+    assert (changed.version, changed.compatible) == (2, "")

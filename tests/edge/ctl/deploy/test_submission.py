@@ -7,6 +7,7 @@ import click
 import msgspec
 import pytest
 
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.previews.plan import NetworkPolicyChange
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -53,7 +54,7 @@ def answer(monkeypatch):
 
 def test_shows_the_plan_and_asks_on_a_terminal(answer, capfd):
     answer("y")
-    submission.confirm_deploy(draft(), is_yes=False)
+    confirmation.confirm_deploy(draft(), is_yes=False)
     message = capfd.readouterr().err
     assert '~ env.A: "1" → "2"' in message
     assert "Deploy it? [y/N]" in message
@@ -62,13 +63,13 @@ def test_shows_the_plan_and_asks_on_a_terminal(answer, capfd):
 def test_default_answer_is_no(answer):
     answer("")
     with pytest.raises(click.Abort):
-        submission.confirm_deploy(draft(), is_yes=False)
+        confirmation.confirm_deploy(draft(), is_yes=False)
 
 
 def test_asks_again_explicitly_for_weaker_security(answer, capfd):
     weak = a.workload("web", security=Security(seccomp=False))
     answer("y")
-    submission.confirm_deploy(draft(version(2, weak)), is_yes=False)
+    confirmation.confirm_deploy(draft(version(2, weak)), is_yes=False)
     assert "Deploy it anyway?" in capfd.readouterr().err
 
 
@@ -76,27 +77,27 @@ def test_replacing_every_workload_is_asked_about_at_a_terminal(answer, capfd):
     """It may be another project with the same name."""
     answer("")
     with pytest.raises(click.Abort):
-        submission.confirm_deploy(other_project(), is_yes=False)
+        confirmation.confirm_deploy(other_project(), is_yes=False)
     assert "warning" in capfd.readouterr().err
 
 
 @pytest.mark.parametrize("is_yes", [False, True])
 def test_replacing_every_workload_only_warns_a_script(is_yes, capsys):
     """Scripts that rename their only workload keep working."""
-    submission.confirm_deploy(other_project(), is_yes=is_yes)
+    confirmation.confirm_deploy(other_project(), is_yes=is_yes)
     assert "warning" in capsys.readouterr().err
 
 
 def test_does_not_ask_with_yes_or_without_changes(answer, capsys):
-    submission.confirm_deploy(draft(), is_yes=True)
-    submission.confirm_deploy(draft(is_new_version=False), is_yes=False)
+    confirmation.confirm_deploy(draft(), is_yes=True)
+    confirmation.confirm_deploy(draft(is_new_version=False), is_yes=False)
     assert capsys.readouterr().err == ""
 
 
 def test_prints_warnings_and_failover_without_a_terminal(capsys):
     weak = a.workload("web", security=Security(seccomp=False))
     notes = {"unplaced": ("cannot place web/web.2",), "prospects": ("web: stays",)}
-    submission.confirm_deploy(draft(version(2, weak), **notes), is_yes=False)
+    confirmation.confirm_deploy(draft(version(2, weak), **notes), is_yes=False)
     assert capsys.readouterr().err.splitlines() == [
         "warning: cannot place web/web.2",
         "web: stays",
@@ -109,7 +110,7 @@ def test_prints_only_changed_calls(capsys):
     kinds = {"unchanged": "80", "new": "81", "removed": "82"}
     calls = tuple(NetworkPolicyChange(kind=kind, ports=(kinds[kind],), **call) for kind in kinds)
     closed = ("a/b may not call web/web",)
-    submission.confirm_deploy(draft(calls=calls, call_notes=closed), is_yes=True)
+    confirmation.confirm_deploy(draft(calls=calls, call_notes=closed), is_yes=True)
     assert capsys.readouterr().err.splitlines() == [
         "network policy: all of shop may now connect to web on 81",
         "network policy: all of shop may no longer connect to web on 82",
@@ -118,7 +119,7 @@ def test_prints_only_changed_calls(capsys):
 
 
 def test_undo_always_shows_its_plan(capsys):
-    submission.confirm_deploy(draft(), is_yes=True, is_shown=True)
+    confirmation.confirm_deploy(draft(), is_yes=True, is_shown=True)
     assert '~ env.A: "1" → "2"' in capsys.readouterr().err
 
 
@@ -162,12 +163,12 @@ def compose_draft(now="", nodes=("n1", "n2"), **fields):
 )
 def test_automatic_placement_of_compose_data_needs_confirmation(now, message):
     with pytest.raises(CommandExit, match=message):
-        submission.confirm_data_location(compose_draft(now), is_yes=False, advice="choose")
+        confirmation.confirm_data_location(compose_draft(now), is_yes=False, advice="choose")
 
 
 def test_confirmed_deploy_reports_where_the_data_is_stored(answer, capfd):
     for is_yes in (True, False):
-        submission.confirm_data_location(compose_draft(), is_yes=is_yes, advice="")
+        confirmation.confirm_data_location(compose_draft(), is_yes=is_yes, advice="")
         assert "web will keep its data on n1" in capfd.readouterr().err
 
 
@@ -182,7 +183,7 @@ def test_confirmed_deploy_reports_where_the_data_is_stored(answer, capfd):
     ],
 )
 def test_no_confirmation_if_there_is_no_device_to_choose(made):
-    submission.confirm_data_location(made, is_yes=False, advice="")
+    confirmation.confirm_data_location(made, is_yes=False, advice="")
 
 
 def test_a_shared_reason_is_printed_once():

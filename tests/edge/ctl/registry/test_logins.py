@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.ctl.output import terminal
 from edge.ctl.registry.logins import LocalLogins
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 
@@ -28,7 +29,7 @@ def logins(home, **content):
     """The logins of a home with this Docker file."""
     (home / "config.json").write_text(json.dumps(content))
     environment = {"HOME": str(home), "DOCKER_CONFIG": str(home), "PATH": f"{home}:/usr/bin:/bin"}
-    return LocalLogins({**environment, "XDG_RUNTIME_DIR": str(home)})
+    return LocalLogins({**environment, "XDG_RUNTIME_DIR": str(home)}, notify=terminal.print_message)
 
 
 def test_queries_a_helper_once(home):
@@ -62,7 +63,10 @@ def test_warns_of_a_damaged_file_and_uses_the_next(home, capsys):
 
 def test_anonymous_without_auth_files(tmp_path):
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(environment).find_login_for_image("quay.io", "a") == ANONYMOUS_ACCESS
+    assert (
+        LocalLogins(environment, notify=terminal.print_message).find_login_for_image("quay.io", "a")
+        == ANONYMOUS_ACCESS
+    )
 
 
 def test_reads_the_ca_from_certs_d(tmp_path):
@@ -70,7 +74,10 @@ def test_reads_the_ca_from_certs_d(tmp_path):
     folder.mkdir(parents=True)
     (folder / "ca.crt").write_text("PEM")
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert LocalLogins(environment).find_login_for_image("quay.io:5000", "a") == RegistryAccess(
-        ca="PEM"
+    assert LocalLogins(environment, notify=terminal.print_message).find_login_for_image(
+        "quay.io:5000", "a"
+    ) == RegistryAccess(ca="PEM")
+    assert (
+        LocalLogins(environment, notify=terminal.print_message).find_login_for_image("quay.io", "a")
+        == ANONYMOUS_ACCESS
     )
-    assert LocalLogins(environment).find_login_for_image("quay.io", "a") == ANONYMOUS_ACCESS

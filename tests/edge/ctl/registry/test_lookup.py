@@ -5,6 +5,7 @@ import json
 import pytest
 
 from edge import manifest
+from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.lookup import ImageLookup, RegistryAccessError
@@ -63,7 +64,9 @@ def resolve(tmp_path):
     """Return a function that resolves an image like one command, with a shared cache."""
 
     def resolve(server, name="web:1", wanted=DEFAULT_ARCHITECTURES, access=KNOWN):
-        lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
+        lookup = ImageLookup(
+            lambda *_: access, ManifestCache(tmp_path), notify=terminal.print_message
+        )
         try:
             return lookup.resolve_reference(manifest.reference(f"{server.name}/{name}"), wanted)
         finally:
@@ -267,7 +270,9 @@ def test_warns_once_of_an_unreachable_mirror(registry, tmp_path, capsys):
     ):
         mirror = RegistryAccess(registry=cache.name, is_plain=True)
         access = RegistryAccess(is_plain=True, mirror=mirror)
-        lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
+        lookup = ImageLookup(
+            lambda *_: access, ManifestCache(tmp_path), notify=terminal.print_message
+        )
         reference = manifest.reference(f"{server.name}/web:1")
         for _ in range(2):
             assert lookup.resolve_reference(reference, DEFAULT_ARCHITECTURES)
@@ -279,7 +284,9 @@ def test_warns_once_of_an_unreachable_mirror(registry, tmp_path, capsys):
 def test_reads_and_caches_exposed_ports(registry, tmp_path):
     config = registry.add({"config": {"ExposedPorts": {"80/tcp": {}, "53/udp": {}}}})
     with serve_scripted(registry.rule) as server:
-        lookup = ImageLookup(lambda *_: KNOWN, ManifestCache(tmp_path))
+        lookup = ImageLookup(
+            lambda *_: KNOWN, ManifestCache(tmp_path), notify=terminal.print_message
+        )
         name = f"{server.name}/web"
         assert lookup.exposed_ports(name, config["digest"]) == ("53/udp", "80/tcp")
         registry.clear()

@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from edge.ctl.output import terminal
 from edge.ctl.registry.resolver import BackgroundTask, ImageResolver
 from edge.errors import ManifestError, TemporaryError
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
@@ -50,7 +51,9 @@ def test_error_is_raised_by_result():
 
 def test_plain_http_only_for_loopback_and_listed_registries(tmp_path):
     environment = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    resolver = ImageResolver(tmp_path, ["plain.example:5000"], environment)
+    resolver = ImageResolver(
+        tmp_path, ["plain.example:5000"], environment, notify=terminal.print_message
+    )
     plain = ("localhost:5000", "127.0.0.1:5000", "[::1]:5000", "plain.example:5000")
     assert all(resolver.local_registry_access(each, "web").is_plain for each in plain)
     for each in ("plain.example", "127.0.0.2:5000", "10.0.0.1:5000"):
@@ -64,7 +67,9 @@ def test_mirror_uses_its_own_local_login(tmp_path):
     environment = {"HOME": str(tmp_path), "DOCKER_CONFIG": str(tmp_path)}
     environment["XDG_RUNTIME_DIR"] = str(tmp_path)
     known = RegistryAccess(registry="cache.lan:5000/hub", is_plain=True)
-    resolver = ImageResolver(tmp_path, (), environment, mirrored={"docker.io": known})
+    resolver = ImageResolver(
+        tmp_path, (), environment, mirrored={"docker.io": known}, notify=terminal.print_message
+    )
     result = resolver.local_registry_access("docker.io", "nginx")
     assert not result.has_login
     assert result.mirror.registry == "cache.lan:5000/hub"

@@ -2,6 +2,7 @@
 
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet import approval
+from edge.ctl.output import terminal
 from edge.ctl.secrets import approval_prompt
 from tests.support import builders as a
 
@@ -23,11 +24,11 @@ def test_describes_a_device_with_its_id():
 
 def test_without_a_terminal_only_yes_approves(capsys):
     row = NodeRow(name="n1", id=N1.id, site="home", labels={}, state="ready")
-    assert approval_prompt.make_approval_prompt([row], is_yes=True)([device()])
+    assert approval_prompt.make_approval_prompt(terminal, [row], is_yes=True)([device()])
     text = capsys.readouterr().err
     assert N1.id in text
     assert "--yes" not in text
-    assert not approval_prompt.make_approval_prompt([row], is_yes=False)([device()])
+    assert not approval_prompt.make_approval_prompt(terminal, [row], is_yes=False)([device()])
     text = capsys.readouterr().err
     assert N1.id in text
     assert text.index("edgectl node approve") < text.index("--yes")

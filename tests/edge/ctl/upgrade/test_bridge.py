@@ -8,8 +8,10 @@ import pytest
 from edge import manifest
 from edge.api.nodes import FactsRow, NodeRow
 from edge.api.upgrades import UpgradeStatusRow
+from edge.ctl.commands import upgrade_bridge
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.upgrade import bridge, bridge_jobs, bridge_plan
+from edge.ctl.upgrade import bridge, bridge_jobs
 from edge.documents import schemas
 from edge.documents.upgrades import ReleaseBlob
 from edge.errors import Unreachable, WireError
@@ -62,7 +64,9 @@ def run(monkeypatch):
         monkeypatch.setattr(bridge.Bridge, "_deploy", lambda *_: None)
         monkeypatch.setattr(bridge, "remove_jobs", lambda *_: steps.append("remove"))
         monkeypatch.setattr(bridge, "POLL_INTERVAL", 0)
-        fleet = SimpleNamespace(hub=SimpleNamespace(nodes=lambda: devices, replicas=lambda _: ()))
+        fleet = SimpleNamespace(
+            ui=terminal, hub=SimpleNamespace(nodes=lambda: devices, replicas=lambda _: ())
+        )
         try:
             bridge.Bridge(fleet=fleet, order=ORDER, files={}).run(devices, "x", Limit(count=9))
         except CommandExit as error:
@@ -137,10 +141,10 @@ def test_devices_on_trial_come_first_and_unreachable_ones_are_named():
         node("f1", reporting=False),
         node("g1", schema=1),
     ]
-    selected, left_out = bridge_plan.select_devices(nodes, "amd64", ())
+    selected, left_out = upgrade_bridge.select_devices(nodes, "amd64", ())
     assert [each.name for each in selected] == ["b1", "a1"]
     assert [each.split()[0] for each in left_out] == ["f1", "g1"]
-    assert bridge_plan.select_devices(nodes, "amd64", ["a1", "e1"]) == (
+    assert upgrade_bridge.select_devices(nodes, "amd64", ["a1", "e1"]) == (
         nodes[:1],
         ["e1 is not amd64"],
     )

@@ -35,14 +35,14 @@ def test_binary_file_raises_manifest_error(tmp_path):
         manifests.load_manifest(path)
 
 
-def test_detects_a_compose_file_by_name_or_content(tmp_path, capsys):
+def test_detects_a_compose_file_by_name_or_content(tmp_path):
     text = "services: {my_web: {image: redis, cpu_shares: 2}}"
     for name in ("home.yaml", "docker-compose.yml", "home"):
         path = tmp_path / name
         path.write_text(text)
         (draft,) = manifests.load_manifest(path).workloads
         assert (draft.name, draft.image) == ("my-web", "docker.io/library/redis")
-        assert "cpu_shares" in capsys.readouterr().err
+        assert "cpu_shares" in "".join(manifests.load_manifest(path).notices)
 
 
 def test_rejects_compose_options_for_a_manifest(tmp_path):

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.ctl.remote.console import ALLOWED_CONTROL_CHARS, OutputSanitizer
+from edge.ctl.commands.shared.console import ALLOWED_CONTROL_CHARS, OutputSanitizer
 from edge.text_utils import is_printable
 
 

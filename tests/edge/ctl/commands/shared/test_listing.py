@@ -2,8 +2,8 @@
 
 import pytest
 
-from edge.ctl import listing
-from edge.ctl.listing import ListCommand
+from edge.ctl.commands.shared import listing
+from edge.ctl.commands.shared.listing import ListCommand
 from edge.ctl.options import GlobalOptions
 
 

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from edge.ctl.autodeploy import session
+from edge.ctl.commands.autodeploy import session
 
 
 def test_a_slowly_cancelled_build_does_not_delay_the_next_deploy(tmp_path, monkeypatch):

@@ -1,13 +1,18 @@
-"""Finds the manifest or Compose file to use when a command is given none."""
+"""Chooses and loads the manifest or Compose file of a command."""
 
 import os
+from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
+
+if TYPE_CHECKING:
+    from edge.manifest import Manifest
 
 MANIFEST_NAME = "tutti.toml"
 COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -55,3 +60,17 @@ def _find(options: ComposeOptions) -> tuple[Path, ComposeOptions]:
     ignored = f" (ignoring {', '.join(others)})" if others else ""
     terminal.print_message(f"using {', '.join((*used, *variables))}{ignored}")
     return Path(chosen), options
+
+
+def load(
+    file: Path,
+    options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
+    on_read: Callable[[Path], None] | None = None,
+) -> "Manifest":
+    """Load a manifest or Compose file, and print its notices."""
+    from edge.ctl.deploy.loading import manifests  # imported while the hub answers
+
+    parsed = manifests.load_manifest(file, options, on_read)
+    for notice in parsed.notices:
+        terminal.print_message(notice)
+    return parsed

@@ -8,11 +8,11 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from edge.ctl.autodeploy import sources, steps
-from edge.ctl.autodeploy.sources import Source
-from edge.ctl.autodeploy.steps import Accepted, Loaded, Retry, WatchOptions
-from edge.ctl.autodeploy.workers import Worker
 from edge.ctl.build import engine
+from edge.ctl.commands.autodeploy import sources, steps
+from edge.ctl.commands.autodeploy.sources import Source
+from edge.ctl.commands.autodeploy.steps import Accepted, Loaded, Retry, WatchOptions
+from edge.ctl.commands.autodeploy.workers import Worker
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import terminal

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.home import join_file_output
+from edge.ctl.commands.shared import join_file_output
 from edge.errors import RequestError, StoreError, Unreachable
 
-PRINT = "from edge.ctl.home import join_file_output as m; m.print_join_file('seed', 'v-1')"
+PRINT = (
+    "from edge.ctl.commands.shared import join_file_output as m; m.print_join_file('seed', 'v-1')"
+)
 
 
 def test_writes_the_file_before_the_token_is_submitted(tmp_path):

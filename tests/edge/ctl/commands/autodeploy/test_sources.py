@@ -2,8 +2,8 @@
 
 import pytest
 
-from edge.ctl.autodeploy import sources, steps
-from edge.ctl.autodeploy.sources import Source
+from edge.ctl.commands.autodeploy import sources, steps
+from edge.ctl.commands.autodeploy.sources import Source
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy.loading import manifests
 

@@ -10,7 +10,7 @@ from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.upgrade import bridge, plan
 from edge.ctl.upgrade.bridge import Bridge
-from edge.ctl.upgrade.session import UpgradeSession, confirm
+from edge.ctl.upgrade.session import UpgradeSession
 from edge.image import releases
 from edge.image.content.systems import System
 from edge.rollout.shapes import Rollout
@@ -70,7 +70,7 @@ def bridge_fleet(
         for line in plan.format_limited_rollback({each.name: "possible" for each in devices}):
             terminal.print_message(line)
     if devices and not options.is_dry_run:
-        confirm("Start?", is_yes=options.is_yes)
+        terminal.confirm_or_abort("Start?", is_yes=options.is_yes)
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
         plan.check_hub_version(fleet.snapshot.hub_info(), [built.release])

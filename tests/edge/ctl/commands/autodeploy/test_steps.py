@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.autodeploy import steps
+from edge.ctl.commands.autodeploy import steps
 from edge.ctl.output.exits import CommandExit, ExitCode
 from tests.support import builders as a
 from tests.support.deploy_plans import impact_input, next_version, plan_in_place, version, view

@@ -10,20 +10,21 @@ from pathlib import Path
 import msgspec
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.autodeploy import sources
-from edge.ctl.autodeploy.sources import Source
-from edge.ctl.autodeploy.workers import Send
+from edge.ctl.commands.autodeploy import sources
+from edge.ctl.commands.autodeploy.sources import Source
+from edge.ctl.commands.autodeploy.workers import Send
+from edge.ctl.commands.shared import confirmation, input_files
+from edge.ctl.commands.shared.log_printer import LogPrinter
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import pipeline, submission
-from edge.ctl.deploy.loading import deployed_reading, manifests, project_folder
+from edge.ctl.deploy.loading import deployed_reading, project_folder
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home.keys import OperatorKey
 from edge.ctl.logs import selection
 from edge.ctl.logs.formatting import LogFormatter
 from edge.ctl.logs.lines import LogTarget
-from edge.ctl.logs.log_printer import LogPrinter
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.errors import EdgeError, TemporaryError
 from edge.manifest import Manifest
@@ -84,8 +85,8 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
             if not options.compose.node:
                 check_device_count(draft.plan)
             advice = "choose a device with --on NODE"
-            submission.confirm_data_location(draft, is_yes=options.is_yes, advice=advice)
-            submission.confirm_deploy(draft, is_yes=options.is_yes or is_confirmed)
+            confirmation.confirm_data_location(draft, is_yes=options.is_yes, advice=advice)
+            confirmation.confirm_deploy(draft, is_yes=options.is_yes or is_confirmed)
             submission.sign_and_submit_deploy(fleet, draft)
         except EdgeError as error:
             if not (
@@ -155,7 +156,7 @@ def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOp
             file = Path(name)
         lookup = cache(partial(_fetch_reading, options))
         compose = msgspec.structs.replace(compose, deployed_reading=lookup)
-        parsed = manifests.load_manifest(file, compose, read.add)
+        parsed = input_files.load(file, compose, read.add)
         if file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder  # rarely needed
 

@@ -1,0 +1,1 @@
+"""The parts of commands that print or prompt, apart from their options."""

@@ -1,0 +1,85 @@
+"""Shows a planned deploy, and asks the user to confirm it."""
+
+import sys
+
+import click
+
+from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
+from edge.ctl.deploy.previews.plan import ReplicaChange
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.text_utils import join_truncated
+
+
+def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -> None:
+    """Print which devices will store a Compose project's volumes, and require confirmation.
+
+    Without a terminal this needs ``--yes``. On a terminal, `confirm_deploy` asks afterwards.
+    ``advice`` explains how to choose a device.
+    """
+    changes = _auto_placed_data(draft)
+    if not changes:
+        return
+    name = draft.plan.name
+    nodes = join_truncated(sorted({each.node for each in changes}))
+    left = join_truncated(sorted({each.before for each in changes if each.before}))
+    behind = f", and leave its data on {left} behind" if left else ""
+    if is_yes or sys.stdin.isatty():
+        terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
+        return
+    problem = f"cannot deploy {name} without confirmation: it would keep its data on {nodes}"
+    raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
+
+
+def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:
+    """Return the replicas with volumes for which the hub, not the user, chose the device."""
+    if not draft.is_compose or not draft.plan.is_new_version:
+        return []
+    if len(draft.impact_input.nodes) == 1:
+        return []
+    unconstrained = {
+        each.name
+        for each in draft.deployment.workloads
+        if not (each.require or each.every) and any(not volume.read_only for volume in each.volumes)
+    }
+    known = {each.before for each in draft.plan.changes}
+    return [
+        each
+        for each in draft.plan.changes
+        if each.workload in unconstrained
+        and (each.kind == "moved" or (each.kind == "new" and each.node not in known))
+    ]
+
+
+def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False) -> None:
+    """Show the deploy preview and ask for confirmation, or print only its notes if not asking.
+
+    ``is_shown`` always prints the whole preview, for commands that have no manifest.
+    """
+    is_asked = draft.plan.is_new_version and not is_yes and sys.stdin.isatty()
+    if is_asked or is_shown:
+        for line in plan_text.format_plan(draft.plan).splitlines():
+            terminal.print_message(line)
+    else:
+        _print_notes(draft)
+    if replaced := data_warnings.replaced_project_warning(draft.running, draft.deployment):
+        terminal.print_message(replaced)
+    if not is_asked:
+        return
+    is_risky = bool(draft.plan.new_weakenings or draft.plan.warnings or replaced)
+    question = "Deploy it anyway?" if is_risky else "Deploy it?"
+    click.confirm(question, abort=True, err=True)
+
+
+def _print_notes(draft: PreparedDeploy) -> None:
+    plan = draft.plan
+    changed = tuple(each for each in plan.calls if each.kind != "unchanged")
+    for line in (
+        *(f"warning: {each}" for each in plan.unplaced),
+        *(plan_text.format_failover(plan) if plan.is_new_version else ()),
+        *network_policy.format_connections(changed, plan.name),
+        *(f"note: {each}" for each in plan.call_notes),
+        *(f"warning: {each}" for each in (*plan.warnings, *plan.new_weakenings)),
+    ):
+        terminal.print_message(line)

@@ -1,0 +1,101 @@
+"""A snapshot requests each part of the fleet's state once, when it is first needed."""
+
+import pytest
+
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.home import trust_store
+from edge.ctl.home.contexts import Context
+from edge.errors import TrustError
+from tests.support import builders as a
+
+BOB = a.signing_key("bob")
+WITH_BOB = a.trusted(2, operators=(a.operator(), a.operator("bob")))
+
+
+class RecordingHub:
+    """Serves one deployment, and records the requests."""
+
+    def __init__(self):
+        self.requests = []
+        self.key_lists = ()
+        self.revision = a.signed(a.deployment())
+
+    def get_trusted_key_updates(self, _version):
+        self.requests.append("trust")
+        return self.key_lists
+
+    def list_signed_documents(self, prefix):
+        self.requests.append(prefix)
+        return [self.revision] if "deployment/web".startswith(prefix) else []
+
+    def get_restricted_keys(self):
+        return ()
+
+    def nodes(self):
+        self.requests.append("nodes")
+        return ()
+
+    def submit_signed_documents(self, _sealed):
+        return ()
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    context = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor)
+    store = trust_store.load(tmp_path, a.FLEET, context.anchor)
+    store.verify_and_store_document(a.signed(a.trusted()), a.NOW)
+    return FixedClockFleet(
+        name="shop", context=context, folder=tmp_path, store=store, _hub=RecordingHub()
+    )
+
+
+class FixedClockFleet(Fleet):
+    """A fleet at the time for which the builders sign."""
+
+    def now(self):
+        return a.NOW
+
+
+def test_each_part_is_requested_once(fleet):
+    for _ in range(2):
+        assert fleet.snapshot.deployments() == {"web": fleet.snapshot.require_deployment("web")}
+        assert fleet.snapshot.nodes() == ()
+    assert fleet.hub.requests == ["trust", "deployment/", "nodes"]
+
+
+def test_a_refresh_shows_a_newer_revision(fleet):
+    fleet.snapshot.deployments()
+    fleet.hub.revision = a.signed(a.deployment("web", 2))
+    assert fleet.snapshot.deployment("web").version == 1
+    fleet.snapshot.refresh()
+    assert fleet.snapshot.deployment("web").version == 2
+
+
+def test_rows_are_requested_again_after_a_submission(fleet):
+    fleet.snapshot.nodes()
+    fleet.submit_signed_documents([a.deployment()], [fleet.hub.revision])
+    fleet.snapshot.nodes()
+    assert fleet.hub.requests == ["nodes", "nodes"]
+
+
+def test_documents_are_verified_with_the_newest_keys(fleet):
+    fleet.hub.key_lists = (a.signed(WITH_BOB),)
+    fleet.hub.revision = a.signed(a.deployment(), BOB)
+    assert fleet.snapshot.deployment("web")
+
+
+def test_forged_keys_fail_every_read(fleet):
+    fleet.hub.key_lists = (a.signed(WITH_BOB, BOB),)
+    for _ in range(2):
+        with pytest.raises(TrustError):
+            fleet.snapshot.deployments()
+
+
+def test_a_rejected_document_is_reported_once_even_if_it_was_loaded_quietly(fleet, capsys):
+    fleet.hub.revision = a.signed(a.deployment(), BOB)
+    fleet.snapshot.documents("deployment/web", warn=False)
+    assert not capsys.readouterr().err
+    assert fleet.snapshot.deployment("web") is None
+    assert fleet.snapshot.problems[0] in capsys.readouterr().err
+    assert fleet.snapshot.deployments() == {}
+    assert not capsys.readouterr().err
