@@ -104,7 +104,7 @@ class _Daemon:
         self.reporter: StatusReporter = StatusReporter(self, self.services)
         self.functions = FunctionTriggers(
             agent=self.agent,
-            runs=self.reconciler.runs,
+            runs=self.reconciler.core.runs,
             traffic=self.network,
             changed=self.wakeup.functions,
         )
@@ -137,7 +137,7 @@ class _Daemon:
                     self.reconciler.run(),
                     self.reconciler.storage.run(),
                     self.disks.run(self.agent, self.handle_desired_change, seconds_since_boot),
-                    self.reconciler.runs.outputs.run(self.wakeup.request_replan),
+                    self.reconciler.core.runs.outputs.run(self.wakeup.request_replan),
                     self.failover.run(self.hub),
                     self.network.run(),
                     network_monitor.run(),

@@ -67,9 +67,9 @@ class StatusReporter:
     def replica_statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
         statuses = self._daemon.failover.failover_loop.permits.annotate(
-            self._daemon.reconciler.statuses
+            self._daemon.reconciler.core.statuses
         )
-        statuses = self._daemon.reconciler.secrets.annotate(statuses)
+        statuses = self._daemon.reconciler.core.secrets.annotate(statuses)
         for service in self._services.loaded():
             statuses = service.annotate(statuses)
         return (*statuses, *self._agent.intake.rejected_statuses(statuses))
@@ -187,4 +187,4 @@ class StatusReporter:
         deployment = self._agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
         for job in volumes.volume_init_jobs(workloads, removed.volume):
-            self._daemon.reconciler.runs.forget_job_runs(removed.deployment, job)
+            self._daemon.reconciler.core.runs.forget_job_runs(removed.deployment, job)

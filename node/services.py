@@ -302,7 +302,7 @@ class ServiceRegistry:
             podman=daemon.settings.podman,
             status=daemon.reporter.local_status,
             traffic=daemon.network,
-            runs=lambda: daemon.reconciler.runs,
+            runs=lambda: daemon.reconciler.core.runs,
             reconciler=lambda: daemon.reconciler,
             on_volumes_changed=daemon.reporter.report_volumes,
             reboot=self._serve_reboot,

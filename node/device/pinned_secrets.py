@@ -6,11 +6,10 @@ replica that waits for its turn in a rotation start with its old value after a p
 
 from collections.abc import Iterable
 from contextlib import suppress
-from pathlib import Path
 
-from edge import documents, envelope, files
+from edge import documents, envelope
 from edge.documents import Secret
-from edge.errors import StoreError, WireError
+from edge.errors import WireError
 from node.device.store import StateStore
 
 FOLDER = "pinned-secrets"
@@ -21,22 +20,21 @@ def keep_only(store: StateStore, device: str, pinned: Iterable[tuple[str, int]])
 
     A version can be copied only while it is the newest.
     """
-    folder = store.folder / FOLDER
-    wanted = {_path(store, name, version): (name, version) for name, version in pinned}
-    for path in set(folder.glob("*")) - wanted.keys():
-        files.remove(path)
-    for path, (name, version) in wanted.items():
-        for data in () if path.exists() else store.envelopes(f"secret/{name}/{device}"):
+    wanted = {_path(name, version): (name, version) for name, version in pinned}
+    existing = store.list_files(FOLDER)
+    for path in existing - wanted.keys():
+        store.remove_file(path)
+    for path in sorted(wanted.keys() - existing):
+        name, version = wanted[path]
+        for data in store.envelopes(f"secret/{name}/{device}"):
             if _parse(data, name, version):
-                files.write(path, data)
+                store.write_synced(path, data)
 
 
 def read(store: StateStore, name: str, version: int) -> Secret | None:
     """Return the kept copy of a secret's version, or None if it is missing or damaged."""
-    with suppress(StoreError):
-        data = files.read(_path(store, name, version), at_most=envelope.ENVELOPE_MAX)
-        return _parse(data, name, version) if data else None
-    return None
+    data = store.read_file(_path(name, version))
+    return _parse(data, name, version) if data else None
 
 
 def _parse(data: bytes, name: str, version: int) -> Secret | None:
@@ -48,5 +46,5 @@ def _parse(data: bytes, name: str, version: int) -> Secret | None:
     return None
 
 
-def _path(store: StateStore, name: str, version: int) -> Path:
-    return store.folder / FOLDER / f"{name.replace('/', '+')}.{version}.json"
+def _path(name: str, version: int) -> str:
+    return f"{FOLDER}/{name.replace('/', '+')}.{version}.json"

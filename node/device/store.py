@@ -199,6 +199,20 @@ class StateStore:
         if self.read_assigned_replicas() != wanted:
             self.state.save(ASSIGNED_FILE, wanted)
 
+    def list_files(self, folder: str) -> set[str]:
+        """Return a subfolder's files, as paths relative to the state folder."""
+        return {f"{folder}/{each.name}" for each in (self.folder / folder).glob("*")}
+
+    def read_file(self, name: str) -> bytes:
+        """Return a file of at most a document's size, or b"" if it cannot be read."""
+        return _content(self.folder / name)
+
+    def write_synced(self, name: str, data: bytes) -> None:
+        files.write(self.folder / name, data)
+
+    def remove_file(self, name: str) -> None:
+        files.remove(self.folder / name)
+
     def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""
         path = self.folder / "room"

@@ -114,6 +114,8 @@ class FailoverLoop:
     """Called while a peer is possibly down and this device is a standby for its replicas."""
     forward_interval: float = site_view.HEARTBEAT_FORWARD_INTERVAL
     """Seconds between reports that only forward neighbours' heartbeats."""
+    process_started_at: Callable[[int], float | None] = process_start_time
+    """Returns when the process with a PID started, or None if it has ended."""
     is_leaving: bool = False
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
@@ -475,7 +477,7 @@ class FailoverLoop:
         local = self.agent.observed
         now = self.clock()
         running = [e for e in local.containers if e.slot == slot and e.is_running]
-        starts = (process_start_time(each.pid) for each in running)
+        starts = (self.process_started_at(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)
         return LocalReplicaState(
             is_running=bool(running) or slot in local.busy,

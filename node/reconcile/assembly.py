@@ -22,8 +22,10 @@ from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import LINGER, RegistryProxyProcess
 from node.images.repair import ImageRepairer
 from node.network import permissions
+from node.reconcile.core import ReconcilerCore
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.loop import PreStartHook, PreStopHook, Reconciler
+from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.runs.scheduler import JobScheduler
@@ -78,16 +80,21 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         hubs=lambda: hub_source.hub_sources(agent.device, deps.hub_proxy_url() or settings.hub),
     )
     collector = _image_collector(deps, puller)
-    rotator = SecretRotator(agent=agent, host=deps.host)
-    rotator.load()
+    storage = StorageLimiter(
+        runtime=runtime,
+        free=lambda: deps.free_space.disk_free,
+        clock=deps.clock,
+        on_excess=deps.wakeup.request_replan,
+    )
+    core = _build_core(deps, storage)
     return Reconciler(
-        secrets=rotator,
+        core=core,
         agent=agent,
         runtime=runtime,
         vault=vault,
         exit_watcher=ExitWatcher(deps.wakeup.request_container_refresh),
         health_checks=HealthChecker(
-            prober=Prober(runtime), agent=agent, wakeup=deps.wakeup, clock=deps.clock
+            prober=Prober(runtime), probes=core.probes, wakeup=deps.wakeup, clock=deps.clock
         ),
         image_collector=collector,
         puller=puller,
@@ -99,21 +106,29 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
             emit_event=agent.emit_event,
             clock=lambda: max(agent.device.clock(), agent.ledger.floor),
         ),
-        storage=StorageLimiter(
-            runtime=runtime,
-            free=lambda: deps.free_space.disk_free,
-            clock=deps.clock,
-            on_excess=deps.wakeup.request_replan,
-        ),
-        runs=_job_scheduler(deps),
+        storage=storage,
         host=deps.host,
         free_space=lambda: deps.free_space,
         clock=deps.clock,
-        resync_every=settings.resync_every,
         wakeup=deps.wakeup,
-        report_due=deps.report_due,
         before_start=deps.before_start,
         before_stop=deps.before_stop,
+    )
+
+
+def _build_core(deps: ReconcilerDependencies, storage: StorageLimiter) -> ReconcilerCore:
+    rotator = SecretRotator(agent=deps.agent, host=deps.host)
+    rotator.load()
+    return ReconcilerCore(
+        agent=deps.agent,
+        host=deps.host,
+        runs=_job_scheduler(deps),
+        secrets=rotator,
+        probes=ProbeTracker(deps.agent),
+        set_storage_limits=storage.set_limits,
+        resync_every=deps.settings.resync_every,
+        request_replan=deps.wakeup.request_replan,
+        request_report=deps.report_due.set,
     )
 
 

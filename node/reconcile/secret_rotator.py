@@ -4,7 +4,7 @@ If its state cannot be saved or is lost, replicas get the newest values after a 
 """
 
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct, field
@@ -50,7 +50,7 @@ class SecretRotator(Struct, kw_only=True):
         blues: Replicas,
         replicas: Replicas,
         containers: Sequence[Container],
-        read_digests: Callable[[], Mapping[str, str]],
+        digests: Mapping[str, str],
     ) -> tuple[Replicas, Replicas]:
         """Return the blue and the other replicas, each with the secret versions to use.
 
@@ -62,7 +62,6 @@ class SecretRotator(Struct, kw_only=True):
         if not services:
             return blues, replicas
         stored = self.agent.device.secret_versions()
-        digests = read_digests()
         for replica in services.values():
             if (newest := _with_versions(replica, stored)).secret_versions:
                 self._select_versions(newest, containers, digests)

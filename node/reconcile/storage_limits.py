@@ -79,11 +79,12 @@ class StorageLimiter(Struct, kw_only=True):
     _limits: Mapping[str, int] = field(default_factory=dict)
     _counts: dict[str, WritableLayerUsage] = field(default_factory=dict)
 
-    def set_limits(self, limits: Mapping[str, int]) -> None:
-        """Set the containers to watch: container ID → writable-layer limit in bytes."""
+    def set_limits(self, limits: Mapping[str, int]) -> Mapping[str, str]:
+        """Set the limits in bytes of the containers to watch, by ID; return their violations."""
         self._limits = limits
         self.violations = {k: why for k, why in self.violations.items() if k in limits}
         self._counts = {k: each for k, each in self._counts.items() if k in limits}
+        return self.violations
 
     async def run(self) -> None:
         """Check the limits periodically until cancelled."""

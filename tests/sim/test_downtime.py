@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from edge.model import Health, Run, Volume, Workload
-from edge.sim.device.reconciler import NEVER, SimReconciler
 from edge.sim.results import availability, invariants
 from edge.sim.scenario.generators import BAD_NETWORK, fake_workload
 from edge.sim.scenario.scenario import Scenario
@@ -194,11 +193,11 @@ def test_a_scheduled_job_moves_before_the_reboot(failover):
     assert len(site.ever_hosts("job")) == 2
 
 
-def test_stays_up_if_a_replica_does_not_become_healthy_elsewhere(monkeypatch):
+def test_stays_up_if_a_replica_does_not_become_healthy_elsewhere():
     site = Site(fake_workload("web", "available", 1, health=HEALTH), size=2)
     (home,) = site.hosts("web")
-    real, own = SimReconciler._probe, site.nodes[home].daemon.reconciler  # noqa: SLF001
-    monkeypatch.setattr(SimReconciler, "_probe", lambda e, *a: real(e, *a) if e is own else NEVER)
+    (other,) = site.others(home)
+    site.nodes[other].containers.find_fault = lambda _: "unhealthy"
     assert "web/web.1" in site.begin(home)
     site.wait(20)
     assert site.hosts("web") == [home]

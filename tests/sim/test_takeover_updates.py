@@ -54,7 +54,7 @@ class Site:
 
     def taker_progress(self) -> str:
         daemon = self.nodes[self.taker].daemon
-        return progress.device_state(daemon.agent, daemon.reconciler.statuses)
+        return progress.device_state(daemon.agent, daemon.reconciler.core.statuses)
 
     def deploy(self, **changes) -> bytes:
         changed = msgspec.structs.replace(WEB, env={"MENU": "new"})

@@ -1,22 +1,22 @@
 """One run of a simulated `edge-node` daemon, built on the real agent and failover code.
 
 Like the real daemon, it has two threads: the gossip (mesh) thread, which responds immediately, and
-the main loop, which waits for the disk. The messages and actions of one loop iteration take effect
-only after its disk writes are durable.
+the main thread, which waits for the disk.
 """
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from random import Random
 
 from edge import topics
+from edge.model import ReplicaStatus
 from edge.names import FleetName
 from edge.sim import fleet
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH, SimFolder, SimJournal
 from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
 from edge.sim.device.jobs import SimJobRunStore
+from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.reconciler import SimReconciler
 from edge.sim.device.replication import SimDriver
@@ -28,19 +28,16 @@ from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
 from node.failover.loop import FailoverLoop
 from node.failover.state_store import FailoverStore
+from node.reconcile.core import ReconcilerCore
+from node.reconcile.probe_tracker import ProbeTracker
+from node.reconcile.secret_rotator import SecretRotator
 from node.replication import triggers
 from node.replication.coordinator import DataCoordinator
+from node.settings import Settings
 from node.uplink.neighbours.exchange import DocumentSync
 
-MAIN_LOOP_WAKE_DELAY = 0.002
-"""Seconds from waking the simulated daemon until its main loop runs."""
 STATUS_REPORT_DELAY = 0.02
 STATUS_REPORT_INTERVAL = 600.0
-FSYNC_SECONDS = (0.002, 0.03)
-"""Minimum and maximum seconds for a durable write on a good SD card."""
-SLOW_FSYNC_SECONDS = (0.1, 1.5)
-"""Minimum and maximum seconds for a durable write while the SD card collects garbage."""
-SLOW_FSYNC_CHANCE = 0.03
 FULL_DISK_RETRY_INTERVAL = 10.0
 """Seconds before a write to a full disk is retried."""
 
@@ -50,7 +47,7 @@ class SimDaemon:
     """The daemon's in-memory state, which is lost when its process ends."""
 
     context: DaemonContext
-    rng: Random = field(init=False)
+    thread: SimMainThread = field(init=False)
     agent: Agent = field(init=False)
     mesh: SimMesh = field(init=False)
     site: SimFailoverLoop = field(init=False)
@@ -60,19 +57,17 @@ class SimDaemon:
     wall: ClockJumpDetector = field(init=False)
     driver: SimDriver | None = None
     frozen_until: float = 0.0
-    busy_until: float = 0.0
     is_ended: bool = False
-    _is_due: bool = False
-    _wake_at: float = float("inf")
     _is_reporting: bool = False
 
     def __post_init__(self) -> None:
         """Start the simulated daemon: load its stored state and run its main loop once."""
         context = self.context
         self.wall = ClockJumpDetector(context.wall() - self.now)
-        self.rng = context.kernel.seeded_rng(f"daemon {context.instance}")
+        rng = context.kernel.seeded_rng(f"daemon {context.instance}")
         self.agent = self._read_disk()
         self.mesh = self._make_mesh()
+        self.thread = SimMainThread(self.mesh, context.disk, rng)
         self.site = self._make_site()
         self.reconciler = self._make_reconciler()
         self.uplink = SimUplink(
@@ -86,7 +81,7 @@ class SimDaemon:
             call_later=self.call_later,
             on_bundle=self._accept_document,
         )
-        self._run_pass()
+        self.thread.run_when_ready(self._start_loops)
         context.broker.join(self.uplink.session)
         self.call_later(FULL_DISK_RETRY_INTERVAL, self._catch_up)
         self.call_later(STATUS_REPORT_INTERVAL, self._report_periodically)
@@ -96,6 +91,7 @@ class SimDaemon:
         self.is_ended = self.mesh.is_ended = True
         self.context.broker.drop_client(self.uplink.session)
         self.context.disk.simulate_power_loss()
+        self.thread.cancel_tasks()
 
     def freeze(self, until: float) -> None:
         """Pause the daemon until ``until``, as SIGSTOP, CPU load or suspend would."""
@@ -103,25 +99,13 @@ class SimDaemon:
         self.mesh.frozen_until = self.frozen_until
 
     def wake(self) -> None:
-        """Schedule one iteration of the daemon's main loop."""
-        if not self._is_due:
-            self._is_due = True
-            self.call_later(MAIN_LOOP_WAKE_DELAY, self._run_pass)
+        """Wake the failover loop and the reconciler, as a new document does."""
+        self.site.wakeup.set()
+        self.reconciler.wake()
 
     def call_later(self, seconds: float, action: Callable[[], None]) -> None:
         """Run ``action`` after ``seconds``, if this process is still alive then."""
-        kernel = self.context.kernel
-
-        def run_when_ready() -> None:
-            ready_at = max(self.frozen_until, self.busy_until)
-            if self.is_ended or ready_at == float("inf"):
-                return
-            if kernel.now < ready_at:
-                kernel.at(ready_at, run_when_ready)
-            else:
-                action()
-
-        kernel.after(seconds, run_when_ready)
+        self.thread.after(seconds, action)
 
     def hand_over_replicas(self) -> None:
         """Hand replicas over to other devices, as before a shutdown."""
@@ -136,9 +120,9 @@ class SimDaemon:
                 context=self.context,
                 rng=rng,
                 later=self.call_later,
-                wake=self.wake,
+                wake=self.site.wakeup.set,
                 is_alive=lambda: not self.is_ended,
-                on_volumes_changed=self.schedule_status_report,
+                on_volumes_changed=self._on_volumes_changed,
             )
             self.site.data = self.driver.coordinator = DataCoordinator(
                 loop=self.site,
@@ -159,45 +143,33 @@ class SimDaemon:
             self._is_reporting = True
             self.call_later(STATUS_REPORT_DELAY, self._report)
 
+    def statuses(self) -> tuple[ReplicaStatus, ...]:
+        """Return the replicas' statuses as they are reported."""
+        core = self.reconciler.core
+        statuses = core.secrets.annotate(self.site.permits.annotate(core.statuses))
+        if self.driver:
+            statuses = self.driver.coordinator.annotate(statuses)
+        return (*statuses, *self.agent.intake.rejected_statuses(statuses))
+
     @property
     def now(self) -> float:
         """Return the machine's CLOCK_BOOTTIME."""
         return self.context.kernel.now - self.context.booted_at
 
-    def _run_pass(self) -> None:
-        """Run one main loop iteration: decide, write to disk, and only then act."""
-        self._is_due = False
-        self.mesh.defer_membership_calls()
-        self._schedule_wake(min(self.site.step(), self.site.next_lease_deadline()))
-        self._after_fsync(self._act)
+    def _start_loops(self) -> None:
+        self.site.step()  # the first failover decision comes before anything runs
+        self.thread.spawn(self.site.run)
+        self.reconciler.wake()
 
-    def _act(self) -> None:
-        self._commit()
-        before = self.reconciler.statuses
-        self._schedule_wake(self.reconciler.reconcile())
-        if self.reconciler.statuses != before:
-            self.schedule_status_report()
-            self.wake()
+    def _on_view_change(self) -> None:
+        self.site.wakeup.set()
 
-    def _after_fsync(self, action: Callable[[], None]) -> None:
-        if not self.context.disk.unsynced:
-            action()
-            return
-        is_slow = self.rng.random() < SLOW_FSYNC_CHANCE
-        duration = self.rng.uniform(*(SLOW_FSYNC_SECONDS if is_slow else FSYNC_SECONDS))
-        self.busy_until = self.context.kernel.now + duration
-        self.call_later(duration, action)
+    def _request_replan(self) -> None:
+        self.reconciler.wake()
 
-    def _schedule_wake(self, wake_at: float) -> None:
-        at = wake_at + self.context.booted_at
-        if self._wake_at <= self.context.kernel.now or at < self._wake_at - 1e-3:
-            self._wake_at = at
-            self.call_later(max(0.0, at - self.context.kernel.now), lambda: self._on_timer(at))
-
-    def _on_timer(self, at: float) -> None:
-        if self._wake_at == at:
-            self._wake_at = float("inf")
-            self.wake()
+    def _on_volumes_changed(self) -> None:
+        self.schedule_status_report()
+        self.reconciler.wake()
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:  # noqa: ARG002
         if "/mesh/" in topic:
@@ -209,7 +181,7 @@ class SimDaemon:
         newest = self.agent.journal.last_seq
         is_new = self.agent.receive(payload)
         if is_new:
-            self.busy_until = self.context.kernel.now + self.rng.uniform(*FSYNC_SECONDS)
+            self.thread.wait_for_disk()
             self.wake()
         if is_new or self.agent.journal.last_seq > newest:
             self.schedule_status_report()
@@ -238,7 +210,7 @@ class SimDaemon:
     def _report(self) -> None:
         self._is_reporting = False
         data = self.driver.coordinator.statuses() if self.driver else ()
-        if not self.uplink.report(self.reconciler.statuses, self.site.neighbour_statuses(), data):
+        if not self.uplink.report(self.statuses(), self.site.neighbour_statuses(), data):
             self.call_later(FULL_DISK_RETRY_INTERVAL, self.schedule_status_report)
 
     def _forward(self, device: str, datagram: bytes) -> None:
@@ -246,20 +218,10 @@ class SimDaemon:
 
     def _on_message(self, device: str, body: bytes) -> None:
         def handle() -> None:
-            if self.exchange.handle_message(device, body):
-                return
-            self.mesh.defer_membership_calls()
-            self.site.receive([(device, body)])
-            self._after_fsync(self._commit)
-            if self.site.wakeup.is_set():
-                self.site.wakeup.clear()
-                self.wake()
+            if not self.exchange.handle_message(device, body):
+                self.site.receive([(device, body)])
 
         self.call_later(0.0, handle)
-
-    def _commit(self) -> None:
-        self.context.disk.fsync()
-        self.mesh.run_deferred_membership_calls()
 
     def _read_disk(self) -> Agent:
         context = self.context
@@ -284,7 +246,7 @@ class SimDaemon:
             kernel=context.kernel,
             rng=context.kernel.seeded_rng(f"mesh {context.instance}"),
             callbacks=MeshCallbacks(
-                on_change=self.wake,
+                on_change=self._on_view_change,
                 on_message=self._on_message,
                 send=context.send,
                 send_by_broker=self._forward,
@@ -304,22 +266,29 @@ class SimDaemon:
             ),
             port=fleet.MESH_PORT,
             clock=lambda: self.now,
-            on_desired_change=lambda: None,
+            on_desired_change=self._request_replan,
             request_report=self.schedule_status_report,
             on_owner_change=lambda: None,
             wakeup=asyncio.Event(),
             load_data_rules=self._load_driver_if_needed,
-            containers=context.containers,
-            booted_at=context.booted_at,
+            process_started_at=lambda pid: (
+                context.containers.find_run(pid).began_at - context.booted_at
+            ),
         )
 
     def _make_reconciler(self) -> SimReconciler:
-        return SimReconciler(
+        runtime = self.context.containers
+        rotator = SecretRotator(agent=self.agent, host=runtime.host)
+        rotator.load()
+        core = ReconcilerCore(
             agent=self.agent,
-            site=self.site,
-            runtime=self.context.containers,
-            later=self.call_later,
-            wake=self.wake,
+            host=runtime.host,
+            secrets=rotator,
+            probes=ProbeTracker(self.agent),
+            set_storage_limits=lambda _: {},
+            resync_every=Settings().resync_every,
+            request_replan=self._request_replan,
+            request_report=self.schedule_status_report,
             runs=SimJobRunStore(
                 folder=FAKE_PATH,
                 node=self.context.spec.name,
@@ -328,8 +297,9 @@ class SimDaemon:
                 floor=lambda: self.agent.ledger.floor,
                 clock=lambda: self.now,
                 emit_event=self.agent.emit_event,
-                wake_reconciler=self.wake,
+                wake_reconciler=self._request_replan,
                 record_note=self.site.record_job_run,
                 disk=self.context.disk,
             ),
         )
+        return SimReconciler(core=core, site=self.site, runtime=runtime, thread=self.thread)

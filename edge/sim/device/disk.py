@@ -188,6 +188,12 @@ class SimDisk(StateStore):
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
+    def list_files(self, folder: str) -> set[str]:
+        return {each for each in self.content.files if each.startswith(f"{folder}/")}
+
+    def remove_file(self, name: str) -> None:
+        self.content.files.pop(name, None)
+
     def has_free_space(self) -> bool:
         """Return whether the disk has free space."""
         return not self.is_full

@@ -4,12 +4,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edge.errors import RuntimeFailure
 from edge.names import Slot
 from edge.sim.device.disk import FAKE_PATH
+from edge.sim.device.main_thread import WAKE_DELAY
 from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
-from node.failover.models import LocalReplicaState
 from node.lease.guard import LeaseFileContent, LeaseGuard
 
 
@@ -60,34 +59,11 @@ class SimLeaseFiles(LeaseGuard):
         """Do nothing, because a simulated device starts its lease watchdog at boot."""
 
 
-@dataclass(slots=True, kw_only=True)
 class SimFailoverLoop(FailoverLoop):
-    """The real failover loop, on a simulated machine."""
+    """The real failover loop. An iteration takes time, or a past deadline would stop the clock."""
 
-    containers: SimRuntime
-    booted_at: float
+    def step(self) -> float:
+        return max(super().step(), self.clock() + WAKE_DELAY)
 
-    def admit_now(self, slot: Slot, container: str) -> None:
-        """Run the check that a container may start, synchronously; raise if it may not."""
-
-        async def inspect(container: str) -> tuple[str, Path]:
-            return container, FAKE_PATH
-
-        try:
-            self.check_container_may_start(slot, container, inspect).send(None)
-        except StopIteration:
-            return
-        raise RuntimeFailure(f"cannot start {slot}: the pre-start check would block the simulation")
-
-    def _local_replica(self, slot: Slot) -> LocalReplicaState:
-        here = self.agent.observed
-        now = self.clock() + self.booted_at
-        runs = [e for e in self.containers.running.values() if e.slot == slot]
-        return LocalReplicaState(
-            is_running=bool(runs) or slot in here.busy,
-            is_healthy=here.healthy_revision(slot) > 0,
-            running_for=now - min((each.began_at for each in runs), default=now),
-            is_prepared=self.agent.has_image_for_replica(slot),
-            version=self.agent.assigned_revision(slot),
-            ended=here.last_finished_job_run(slot),
-        )
+    def next_lease_deadline(self) -> float:
+        return max(super().next_lease_deadline(), self.clock() + WAKE_DELAY)

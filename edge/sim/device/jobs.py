@@ -1,6 +1,8 @@
 """Job runs on a simulated device, with their records on the simulated disk."""
 
-from edge.names import Slot
+from collections.abc import Callable, Iterable
+
+from edge.names import Slot, deployment_of
 from edge.sim.device.disk import SimDisk
 from node.device.state_files import StateFolder
 from node.runs.scheduler import JobScheduler
@@ -20,6 +22,19 @@ class SimJobRunStore(JobScheduler, kw_only=True):
         wall = self.wall()
         has_clock = wall >= self.floor()
         return JobObservation(wall=wall, since_boot=self.clock(), has_clock=has_clock)
+
+    def prune(self, deployments: Iterable[str]) -> None:
+        """Delete the records of removed deployments."""
+        active = {*deployments, *map(deployment_of, self._jobs)}
+        self._delete_records(lambda slot: deployment_of(slot) not in active)
+
+    def _delete_records(self, is_obsolete: Callable[[Slot], bool]) -> None:
+        files = self.disk.content.files
+        for name in [each for each in files if "+" in each and "/" not in each]:
+            slot = Slot(name.replace("+", "/"))
+            if is_obsolete(slot):
+                del files[name]
+                self._records.pop(slot, None)
 
     def _output_size(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0

@@ -264,7 +264,7 @@ class SimDevice:
 
     def _wake_daemon(self) -> None:
         if self.daemon is not None:
-            self.daemon.wake()
+            self.daemon.reconciler.wake()
 
     def _send(self, datagram: bytes, address: Address) -> None:
         shared = self.environment

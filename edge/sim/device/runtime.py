@@ -5,6 +5,10 @@ loss. The lease watchdog is a separate process: twice a second it kills containe
 expired, whatever the daemon's state. While the machine is suspended, nothing runs and nothing is
 killed. `ContainerRun.sleeps` records those periods, because a container runs briefly after a resume
 before the watchdog kills it.
+
+A container has a fault if ``SIM_FAULT`` in its environment, the value of one of its secrets, or
+`SimRuntime.find_fault` names one. With ``crash`` it exits before its first response, and with
+``unhealthy`` it fails its health check.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -15,6 +19,7 @@ from random import Random
 from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
+from edge.model import Workload
 from edge.names import WorkloadName
 from edge.placement import volumes
 from edge.sim import fleet
@@ -23,7 +28,7 @@ from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
 from node.containers.container_spec import HostSettings
-from node.containers.replica import Container, JobAttempt
+from node.containers.replica import Container, JobAttempt, RuntimeSnapshot
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
 """Range of seconds that a container takes to start. Real starts take 0.17 to 0.4 s."""
@@ -41,6 +46,7 @@ LEASE_CHECK_INTERVAL = 0.5
 JOB_DURATION_SECONDS = (0.5, 20.0)
 """Range of seconds that a job run takes."""
 SIGTERM_EXIT_CODE = 143
+FAULT_VARIABLE = "SIM_FAULT"
 NEVER = float("inf")
 IMAGE_PULL_SECONDS = (1.0, 6.0)
 """Range of seconds for pulling an image from a registry on the LAN."""
@@ -68,6 +74,12 @@ class ContainerRun:
     """Whether the daemon asked the container to stop."""
     volumes: frozenset[str] = frozenset()
     """The named volumes that the container mounts."""
+    workload: Workload | None = None
+    """The workload from which the container was created."""
+    secrets: Mapping[str, bytes] = field(default_factory=dict)
+    """The values that the process has read at its start or at its last reload."""
+    is_hung: bool = False
+    """Whether the process fails its health check until it is restarted."""
 
     @property
     def is_running(self) -> bool:
@@ -79,7 +91,7 @@ class SavedContainers:
     """The fields of `SimRuntime` that are stored on the disk."""
 
     created: dict[str, Container]
-    mounts: dict[str, frozenset[str]]
+    workloads: dict[str, Workload]
     strict: set[str]
     images: set[str]
 
@@ -100,8 +112,10 @@ class SimRuntime:
     on_start: Callable[[ContainerRun], None] = lambda _: None
     create_volume: Callable[[str, str], object]
     """Creates a missing volume, given its deployment and name."""
-    mounts: dict[str, frozenset[str]] = field(default_factory=dict)
-    """The named volumes of each container, by container ID."""
+    find_fault: Callable[[ContainerRun], str] = lambda _: ""
+    """Returns the fault that a container has on this machine, or ""."""
+    workloads: dict[str, Workload] = field(default_factory=dict)
+    """The workload of each container, by container ID."""
     created: dict[str, Container] = field(default_factory=dict)
     """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
@@ -111,6 +125,8 @@ class SimRuntime:
     images: set[str] = field(default_factory=set)
     provided: dict[str, str] = field(default_factory=dict)
     """The digest of the secrets that each container has been given, by container ID."""
+    secrets: dict[str, Mapping[str, bytes]] = field(default_factory=dict)
+    """The content of each container's secret files, by container ID."""
     leases: dict[str, float] = field(default_factory=dict)
     """For each replica ID, the simulated time at which its lease expires."""
     slept_at: float | None = None
@@ -153,11 +169,38 @@ class SimRuntime:
                 texts = config_mounts.config_files_digest(action.replica.workload.files)
                 existing = self._require(action.container)
                 self.created[action.container] = replace(existing, files=texts)
-            case actions.ProvideSecrets():
-                self.provided[action.container] = action.replica.secrets
             case actions.WipeSecrets():
-                del self.provided[action.container]
+                self.provided.pop(action.container, None)
+                self.secrets.pop(action.container, None)
         done()
+
+    def provide_secrets(self, action: actions.ProvideSecrets, values: Mapping[str, bytes]) -> None:
+        """Write a container's secret files. A process that is left running reads them again."""
+        self.provided[action.container] = action.replica.secrets
+        self.secrets[action.container] = values
+        if run := self.running.get(action.container):
+            run.secrets = values
+            if self._has_fault(run, "crash"):
+                self.crash_container(action.container)
+
+    def snapshot(self) -> RuntimeSnapshot:
+        return RuntimeSnapshot(
+            containers=tuple(self.created.values()), images=frozenset(self.images)
+        )
+
+    def find_run(self, pid: int) -> ContainerRun:
+        return self.container_runs[pid - 1]
+
+    def probe(self, container: str) -> str:
+        """Return why a container fails its health check, or ""."""
+        run = self.running.get(container)
+        if run is None or run.is_hung or self.kernel.now < run.ready_at:
+            return "no answer"
+        return "HTTP status 500" if self._has_fault(run, "unhealthy") else ""
+
+    def _has_fault(self, run: ContainerRun, fault: str) -> bool:
+        declared = run.workload.env.get(FAULT_VARIABLE) if run.workload else ""
+        return fault in {declared, self.find_fault(run)} or fault.encode() in run.secrets.values()
 
     def _require(self, container: str) -> Container:
         if container not in self.created:
@@ -167,7 +210,11 @@ class SimRuntime:
     def remove_volume_users(self, deployment: str, names: Collection[str]) -> bool:
         """Remove the containers that mount these volumes; return False if one is running."""
         own = (each.id for each in self.created.values() if each.deployment == deployment)
-        users = [each for each in own if not self.mounts[each].isdisjoint(names)]
+        users = [
+            each
+            for each in own
+            if not volumes.named_volumes(self.workloads[each]).isdisjoint(names)
+        ]
         if any(each in self.running for each in users):
             return False
         for container in users:
@@ -180,12 +227,12 @@ class SimRuntime:
         created = dict(self.created)
         for container in self.running:
             created[container] = replace(created[container], state="exited", is_alive=False)
-        return SavedContainers(created, dict(self.mounts), set(self.strict), set(self.images))
+        return SavedContainers(created, dict(self.workloads), set(self.strict), set(self.images))
 
     def restore_containers(self, saved: SavedContainers) -> None:
         """Put saved containers and images back, while the machine is off."""
         self.created = dict(saved.created)
-        self.mounts = dict(saved.mounts)
+        self.workloads = dict(saved.workloads)
         self.strict = set(saved.strict)
         self.images = set(saved.images)
 
@@ -225,6 +272,7 @@ class SimRuntime:
         self.epoch += 1
         self.resume_from_suspend()
         self.provided.clear()
+        self.secrets.clear()
         self.leases.clear()
         for container in sorted(self.running):
             self._exit_action(container, "power loss", code=None)()
@@ -286,8 +334,8 @@ class SimRuntime:
             files=config_mounts.config_files_digest(replica.workload.files),
             attempt=replica.attempt,
         )
-        self.mounts[create.container] = volumes.named_volumes(replica.workload)
-        for name in sorted(self.mounts[create.container]):
+        self.workloads[create.container] = replica.workload
+        for name in sorted(volumes.named_volumes(replica.workload)):
             self.create_volume(replica.deployment, name)
         if replica.is_at_most_once:
             self.strict.add(create.container)
@@ -304,7 +352,9 @@ class SimRuntime:
             began_at=self.kernel.now,
             ready_at=self.kernel.now + self.rng.uniform(*CONTAINER_READY_SECONDS),
             attempt=container.attempt,
-            volumes=self.mounts[container.id],
+            volumes=volumes.named_volumes(self.workloads[container.id]),
+            workload=self.workloads[container.id],
+            secrets=self.secrets.get(container.id, {}),
         )
         if begun_at < self.woke_at:  # the machine was suspended during the start
             run.sleeps.append((self.woke_at, self.woke_at))
@@ -312,9 +362,17 @@ class SimRuntime:
         self.running[container.id] = run
         # Each run gets a unique PID.
         self.created[container.id] = replace(
-            container, state="running", is_alive=True, pid=len(self.container_runs)
+            container,
+            state="running",
+            is_alive=True,
+            pid=len(self.container_runs),
+            started_at=self._wall,
+            exited_at=0,
         )
-        self.on_start(run)
+        if self._has_fault(run, "crash"):
+            self.fail_start(run)
+        else:
+            self.on_start(run)
         self._log("started", run, f"revision {run.version}")
         if container.attempt is not None:
             self._start_job(container.id, container.attempt)
@@ -323,8 +381,6 @@ class SimRuntime:
 
     def _start_job(self, container: str, attempt: JobAttempt) -> None:
         """Schedule the exit of a job's container, with success or failure."""
-        current = self.created[container]
-        self.created[container] = replace(current, started_at=self._wall, exited_at=0)
         rng = self.kernel.seeded_rng(f"{self.host.node} {container} {attempt}")
         code = int(rng.random() < self.job_failure_rate)
         end = self._exit_action(container, f"exited with code {code}", code)
@@ -352,7 +408,7 @@ class SimRuntime:
             if run.is_running:
                 del self.running[container]
                 exited = replace(self.created[container], state="exited", is_alive=False)
-                if exited.attempt is not None and code is not None:
+                if code is not None:
                     exited = replace(exited, exit_code=code, exited_at=self._wall)
                 self.created[container] = exited
                 run.ended_at = self.kernel.now

@@ -136,7 +136,7 @@ def _down_reason(simulation: Simulation, slot: str) -> str:
 
 def _job(nodes: Mapping[str, SimDevice], slot: Slot) -> str:
     for name, node in sorted(nodes.items()):
-        status = node.daemon.reconciler.runs.states.get(slot) if node.daemon else None
+        status = node.daemon.reconciler.core.runs.states.get(slot) if node.daemon else None
         if status is not None:
             return " · ".join(each for each in (name, status.state, status.reason) if each)
     return ""

@@ -13,14 +13,14 @@ from edge.sim.device.jobs import SimJobRunStore
 
 SIMULATOR_ONLY = {
     SimDisk: {
-        *("snapshot", "restore", "write_unsynced", "write_synced", "fsync", "simulate_power_loss"),
-        *("read_file", "_require_space", "_write_state_file"),
+        *("snapshot", "restore", "write_unsynced", "fsync", "simulate_power_loss"),
+        *("_require_space", "_write_state_file"),
     },
     SimJournal: set(),
     SimLeaseFiles: set(),
     SimFolder: set(),
-    SimFailoverLoop: {"admit_now"},
-    SimJobRunStore: set(),
+    SimFailoverLoop: set(),
+    SimJobRunStore: {"_delete_records"},
 }
 """Each subclass, and its methods that are not meant to override anything."""
 

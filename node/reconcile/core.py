@@ -1,0 +1,303 @@
+"""The reconcile pass, which the daemon and the simulator both run.
+
+A pass never waits. Its caller lists the containers before it, and afterwards performs the container
+actions, runs the health checks and reads the logs of failing replicas.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Set as AbstractSet
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.errors import TemporaryError
+from edge.model import ReplicaStatus
+from node.containers.actions import (
+    ProvideSecrets,
+    Start,
+)
+from node.containers.container_spec import HostSettings
+from node.containers.replica import Replica, RuntimeSnapshot
+from node.desired import active_hours
+from node.desired.agent import Agent
+from node.desired.observed import ObservedState
+from node.reconcile import (
+    health,
+    job_step,
+    outcome,
+    planner,
+    shared_networks,
+    start_order,
+    storage_limits,
+)
+from node.reconcile.backends import Readiness
+from node.reconcile.inflight import InFlightActions
+from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
+from node.reconcile.probe_tracker import ProbeTracker
+from node.reconcile.secret_rotator import SecretRotator
+from node.rollout.bake_time import HealthSample
+from node.runs.scheduler import JobScheduler
+
+UPDATE_WINDOW_POLL_INTERVAL = 30.0
+"""Seconds between checks whether a maintenance window has opened."""
+
+
+class DesiredReplicas(Struct, frozen=True, kw_only=True):
+    """The replicas of one pass. They are fixed first, as the listing looks for their images."""
+
+    current: tuple[Replica, ...]
+    blue: tuple[Replica, ...]
+    standbys: tuple[Replica, ...]
+    promoted: frozenset[str]
+
+
+class PassResult(Struct, frozen=True, kw_only=True):
+    """The work that a reconcile pass leaves to its caller."""
+
+    replicas: tuple[Replica, ...]
+    """The blue and the current replicas, as they were planned."""
+    chains: tuple[ActionChain, ...]
+    """The actions to perform. The caller ends each chain in `ReconcilerCore.in_flight`."""
+    failed_revisions: tuple[tuple[Replica, str], ...]
+    """Replicas and reasons for `ReconcilerCore.fail_revision`."""
+    crash_loops: tuple[tuple[Replica, str], ...]
+    """Replicas and reasons for `ReconcilerCore.report_crash_loop`."""
+    wake_at: float
+    """The latest time for the next pass."""
+
+
+class ReconcilerCore(Struct, kw_only=True):
+    """The reconciler's decisions, and its state between passes. Times are CLOCK_BOOTTIME."""
+
+    agent: Agent
+    host: HostSettings
+    runs: JobScheduler
+    secrets: SecretRotator
+    probes: ProbeTracker
+    set_storage_limits: Callable[[Mapping[str, int]], Mapping[str, str]]
+    """Takes the limits by container ID, and returns the violations that still apply."""
+    resync_every: float
+    request_replan: Callable[[], None]
+    request_report: Callable[[], None]
+    snapshot: RuntimeSnapshot = field(default_factory=RuntimeSnapshot)
+    statuses: tuple[ReplicaStatus, ...] = ()
+    history: RestartHistory = field(default_factory=dict)
+    in_flight: InFlightActions = field(default_factory=InFlightActions)
+    _readiness: Readiness = field(default_factory=dict)
+    _hours_at: float = float("inf")
+    """The next time at which a replica's active hours start or end."""
+
+    def desired_replicas(self, now: float) -> DesiredReplicas:
+        """Apply the updates that are due, and return the replicas for the next pass."""
+        agent = self.agent
+        agent.apply_due_updates()
+        agent.rollouts.remove_expired_old_replicas(now)
+        return DesiredReplicas(
+            current=agent.replicas(),
+            standbys=agent.standby_replicas(),
+            blue=agent.blue_replicas(),
+            promoted=agent.rollouts.promoted_replicas(),
+        )
+
+    def record_listing(self, snapshot: RuntimeSnapshot, finished: AbstractSet[str]) -> None:
+        """Record a listing that began after the ``finished`` chains had ended.
+
+        Containers whose revision is missing on disk are left out, so that nothing touches them.
+        """
+        frozen = self.agent.replicas_missing_revision()
+        agent = self.agent
+        lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
+        known = (each for each in snapshot.containers if each.slot not in frozen)
+        managed = (each for each in known if (each.slot, each.version) not in lost)
+        self.snapshot = replace(snapshot, containers=tuple(managed))
+        self.in_flight.end_container_listing(finished)
+
+    def reconcile_pass(
+        self, desired: DesiredReplicas, measured: PlannerInput, now: float
+    ) -> PassResult:
+        """Plan the container actions, evaluate the rollouts, and publish the observed state.
+
+        ``measured`` has `snapshot` and what only the caller knows, such as the free disk space.
+        """
+        blue, current = self._prepare_replicas(desired, measured.secret_digests)
+        replicas = (*blue, *current)  # if both share a container, the current health check wins
+        self.probes.track(replicas, self.snapshot.containers, self.host, now)
+        observed = self._planner_input(desired, replicas, measured)
+        plan = planner.plan_container_actions(replicas, observed, self.history, self.host, now)
+        self.history = plan.history
+        self._readiness = plan.readiness
+        failing = self._evaluate_bake(plan, now)
+        looping = self._detect_crash_loops(plan)
+        if self.secrets.advance(current, observed, plan, self.probes.states(), now):
+            self.request_replan()
+            self.request_report()
+        # A failed revision is not restarted.
+        chains = tuple(each for each in plan.chains if each.key not in failing)
+        for chain in chains:
+            self.in_flight.begin(chain.key)
+        self._update_statuses(plan)
+        self._publish_observed(plan)
+        return PassResult(
+            replicas=replicas,
+            chains=chains,
+            failed_revisions=tuple((e, failing[e.slot]) for e in current if e.slot in failing),
+            crash_loops=tuple((e, looping[e.slot]) for e in current if e.slot in looping),
+            wake_at=min(self._wake_times(plan, now)),
+        )
+
+    def check_secrets(self, chain: ActionChain) -> None:
+        """Raise before the old replica stops if the new one's secrets are unusable."""
+        for action in chain.actions:
+            if isinstance(action, ProvideSecrets):
+                self.open_secrets(action.replica)
+
+    def open_secrets(self, replica: Replica) -> dict[str, bytes]:
+        names = replica.workload.secrets
+        versions = replica.secret_versions
+        return self.agent.device.decrypt_secrets(replica.deployment, names, versions)
+
+    def record_start(self, start: Start) -> None:
+        """Save that a container starts. This must be the last step before the start."""
+        self.agent.rollouts.mark_revision_started(start.slot, start.version)
+        self.runs.mark_started(start.slot, start.version)
+
+    def record_success(self, chain: ActionChain, now: float) -> None:
+        self.history = outcome.record_actions_succeeded(self.history, chain, now)
+
+    def record_failure(self, chain: ActionChain, error: Exception, now: float) -> None:
+        """Log a failed action, and count it for the backoff."""
+        delay = _retry_after(chain, error)
+        self.history = outcome.record_actions_failed(self.history, chain, str(error), now, delay)
+        self.agent.emit_event("failed", chain.key, str(error))
+
+    def fail_revision(self, replica: Replica, reason: str, log: str) -> None:
+        """Mark a replica's new revision as failed, and roll back if possible."""
+        self.agent.fail_revision(replica.slot, reason, log, replica.version)
+        self.request_replan()
+        self.request_report()
+
+    def report_crash_loop(self, replica: Replica, reason: str, log: str) -> None:
+        self.agent.rollouts.record_crash_loop(replica.slot, replica.version, reason, log)
+        self.request_replan()  # its image may need a corruption check too
+        self.request_report()
+
+    def _prepare_replicas(
+        self, desired: DesiredReplicas, digests: Mapping[str, str]
+    ) -> tuple[tuple[Replica, ...], tuple[Replica, ...]]:
+        """Return the blue and the current replicas, with secrets, job attempts and waits."""
+        containers = self.snapshot.containers
+        busy = self.in_flight.unsettled_replicas
+        blue, current = self.secrets.pin_secrets(desired.blue, desired.current, containers, digests)
+        current = self.runs.advance(current, containers, busy, self.history)
+        self.runs.prune(self.agent.active_deployments())
+        current = self._apply_active_hours(current)
+        blue = shared_networks.assign_network_owners(blue, containers, self.host)
+        current = shared_networks.assign_network_owners(current, containers, self.host)
+        current = start_order.wait_for_dependencies(current, self.statuses, containers, self.host)
+        current = start_order.wait_for_removed_workloads(current, containers)
+        return blue, current
+
+    def _apply_active_hours(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
+        """Return the replicas, with those outside their active hours paused."""
+        self._hours_at = float("inf")
+        if all(each.workload.hours is None for each in replicas):
+            return replicas
+        running = {e.slot for e in self.snapshot.containers if e.is_running}
+        now = self.runs.now()
+        if (next_at := active_hours.next_start_or_stop_time(replicas, now.wall)) is not None:
+            self._hours_at = now.since_boot + next_at - now.wall
+        return active_hours.pause_outside_active_hours(
+            replicas, now.wall, running, has_clock=now.has_clock
+        )
+
+    def _planner_input(
+        self, desired: DesiredReplicas, replicas: Iterable[Replica], measured: PlannerInput
+    ) -> PlannerInput:
+        limits = storage_limits.container_limits(replicas, self.snapshot.containers, self.host)
+        return replace(
+            measured,
+            standbys=desired.standbys,
+            promoted=desired.promoted,
+            verdicts=self.probes.verdicts(),
+            unhealthy_reasons=self.probes.unhealthy_reasons(),
+            storage_violations=self.set_storage_limits(limits),
+            readiness=self._readiness,
+            on_wrong_network=self.agent.on_wrong_network,
+            # An observation that began before a chain finished may be out of date.
+            busy=self.in_flight.unsettled_replicas,
+            jobs=self.runs.states,
+            # If the clock is not set, the time floor is a safe lower bound.
+            clock=max(self.agent.device.clock(), self.agent.ledger.floor),
+        )
+
+    def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:
+        """Check newly updated replicas; return replica ID → why its revision has failed."""
+        watched = self.agent.rollouts.bake.state.watched
+        if not watched:
+            return {}
+        samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in watched]
+        results = self.agent.evaluate_rollout_health(samples, now)
+        if results.passed:
+            self.request_replan()
+        return results.failing
+
+    def _detect_crash_loops(self, plan: ReconcilePlan) -> Mapping[str, str]:
+        """Return the new crash loops of the replicas that have no automatic rollback check."""
+        unwatched = {s for s, e in self.agent.assigned.items() if not self.agent.has_bake_time(e)}
+        samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
+        return self.agent.rollouts.crash_loops.detect(samples)
+
+    def _health_sample(self, status: ReplicaStatus, plan: ReconcilePlan) -> HealthSample:
+        if status.slot in self.runs.states:
+            return job_step.job_health_sample(status)
+        record = plan.history[status.slot]
+        probe = self.probes.active.get(record.process_key)
+        sample = health.health_sample(status, record, probe.state if probe else None)
+        # A paused replica is not tested; its bake time resumes with its active hours.
+        return replace(sample, is_healthy=False) if status.state == "ready" else sample
+
+    def _update_statuses(self, plan: ReconcilePlan) -> None:
+        before = {status.slot: status.restarts for status in self.statuses}
+        for status in plan.statuses:
+            if status.restarts > before.get(status.slot, status.restarts):
+                text = f"container restarted (restart {status.restarts})"
+                if cause := plan.history[status.slot].problem:
+                    text += f": {cause}"
+                self.agent.emit_event("restarted", status.slot, text)
+        if plan.statuses != self.statuses:
+            self.statuses = plan.statuses
+            self.request_report()
+            if self.agent.blocked_by or any(e.workload.needs for e in self.agent.replicas()):
+                self.request_replan()  # a replica that others need may be healthy now
+
+    def _publish_observed(self, plan: ReconcilePlan) -> None:
+        self.agent.observed = ObservedState(
+            containers=self.snapshot.containers,
+            images=self.snapshot.images,
+            busy=self.in_flight.unsettled_replicas,
+            statuses=self.statuses,
+            backends=plan.backends,
+            failed_runs=self.runs.failed_runs(),
+            is_complete=True,
+        )
+
+    def _wake_times(self, plan: ReconcilePlan, now: float) -> Iterable[float]:
+        """Yield the times at which a pass is due even without an event."""
+        yield now + self.resync_every
+        yield self._hours_at
+        yield self.secrets.rotation.next_check_time()
+        if plan.wake_at is not None:
+            yield plan.wake_at
+        verdict_at = self.agent.rollouts.bake.next_evaluation_time()
+        if verdict_at is not None and verdict_at > now:  # else its log is being read
+            yield verdict_at
+        if (expires_at := self.agent.rollouts.next_old_replica_expiry()) is not None:
+            yield expires_at
+        if self.agent.deferred:
+            yield now + UPDATE_WINDOW_POLL_INTERVAL
+
+
+def _retry_after(chain: ActionChain, error: Exception) -> float:
+    """Return the delay in seconds that a registry requested, or 0."""
+    is_pull = chain.key.startswith(planner.PULL_KEY_PREFIX)
+    return error.retry_after if is_pull and isinstance(error, TemporaryError) else 0.0
