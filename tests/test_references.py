@@ -7,7 +7,7 @@ from typing import get_args
 
 import pytest
 
-from hub.alerts.models import AlertKind
+from edge.api.alerts import AlertKind
 from tests import references
 
 TEXTS = {path.name: path.read_text(encoding="utf-8") for path in references.PAGES}

@@ -1,6 +1,6 @@
 """API types for alerts."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from msgspec import Struct
 
@@ -11,6 +11,40 @@ from edge.names import Counter
 ALERT_SUBJECTS_MAX = 100
 """The most affected devices, deployments or sites that one alert lists by name."""
 RESOLVING_SUFFIX = " (resolving)"
+
+OriginalAlertKind = Literal[
+    "device-gone",
+    "work-unplaced",
+    "disk-filling",
+    "flapping",
+    "certificate-ending",
+    "clock-wrong",
+    "rollout-stuck",
+    "secret-unsealed",
+    "data-left-behind",
+    "workload-down",
+    "replica-unhealthy",
+    "job-failed",
+    "job-missed",
+    "log-forwarding-failed",
+    "hub-write-failed",
+    "hub-disk-filling",
+    "image-missing",
+    "image-store-filling",
+    "alert-config-invalid",
+    "notifications-failing",
+    "dashboard-down",
+    "upgrade-failed",
+    "upgrade-stuck",
+    "replication-lag",
+]
+"""The kinds that release 0.3.0 can load from the database. Add new kinds to `AlertKind` only."""
+AlertKind = Literal[
+    OriginalAlertKind,
+    "volume-vanished",
+    "device-degraded",
+]
+"""The kinds of alert. Never rename or remove one, because external programs match on them."""
 
 
 class AlertRow(Struct, frozen=True, kw_only=True):

@@ -1,64 +1,34 @@
-"""The input of the alert rules: a fleet snapshot, and event counts per hour."""
+"""Inputs of `edge.health` that only the hub has: its credentials, and event counts per hour."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 
-from edge.api.blobs import ImageStore
-from edge.api.hub import HubStorage
-from edge.names import NodeName
-from hub.fleet.devices import DeviceStatus
-from hub.fleet.neighbours import Connectivity
+from edge.health.rows import Credential
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from hub.keys import links, viewers
 from hub.keys.links import ShareLink
-from hub.rollouts.manager import RolloutState
 from hub.store.state import FleetView
-from hub.upgrades.models import UpgradePlan
 
 FLAPPING_WINDOW = 3600.0
 """Seconds over which reconnects and restarts are counted."""
 
 
-class AlertInput(Struct, frozen=True, kw_only=True):
-    """The input of the alert rules: fleet state, and the last hour's restarts and reconnects."""
-
-    view: FleetView
-    now: float
-    rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
-    """Deployment name → the latest state of its rollout."""
-    stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Deployment name → devices that cannot update until an operator signs a rollout command."""
-    reconnects: Mapping[str, int] = field(default_factory=dict)
-    """Device name → number of reconnects to the broker."""
-    restarts: Mapping[str, int] = field(default_factory=dict)
-    """Container restarts in the last hour, keyed by ``"<replica ID> on <device name>"``."""
-    just_restarted: frozenset[str] = frozenset()
-    """The keys of `restarts` whose count has risen since the previous evaluation."""
-    upgrade: UpgradePlan = field(default_factory=UpgradePlan)
-    storage: HubStorage = HubStorage()
-    image_store: ImageStore = ImageStore()
-    config_problem: str = ""
-    """Why the hub cannot use ``alerts.toml``."""
-    failing_receivers: Mapping[str, str] = field(default_factory=dict)
-    """Receiver name → the error of its last delivery."""
-    dashboard_problem: str = ""
-    """Why the hub cannot open the shared dashboard's port."""
-    server_certificates: Mapping[str, tuple[float, float]] = field(default_factory=dict)
-    """Owner → start and end of each certificate that the hub cannot renew by itself."""
-    share_links: tuple[ShareLink, ...] = ()
-    clock_skews: Mapping[str, float] = field(default_factory=dict)
-    """Device name → seconds that its clock is ahead."""
-    maintenance_sites: frozenset[str] = frozenset()
-
-    def device_connectivity(self, device: DeviceStatus) -> Connectivity:
-        """Return a device's connection state."""
-        unknown = Connectivity(state="heard" if device.is_reporting else "offline")
-        return self.view.connectivity.get(NodeName(device.name), unknown)
-
-    @property
-    def approved_devices(self) -> tuple[DeviceStatus, ...]:
-        """Return the approved devices that are not revoked, sorted by name."""
-        statuses = self.view.statuses.values()
-        return tuple(e for e in statuses if e.is_approved and not e.is_revoked)
+def issued_credentials(
+    view: FleetView, share_links: Iterable[ShareLink], now: float
+) -> Iterator[Credential]:
+    """Yield the newest certificate of each device and MQTT client, and the long-lived links."""
+    for name in view.statuses:
+        if issued := view.issued.get(name):
+            newest = max(issued, key=lambda each: each.not_after)
+            yield Credential("device", name, newest.issued_at, newest.not_after)
+    for newest in viewers.newest_read_only_certificates(view.issued):
+        client = newest.subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
+        yield Credential("mqtt", client, newest.issued_at, newest.not_after)
+    for link in links.retained_share_links(share_links, view.ledger, now):
+        if link.is_long_lived:
+            is_wall = link.shows == "wall"
+            yield Credential("wall" if is_wall else "phone", link.name, link.made_at, link.ends_at)
 
 
 class HourlyCounters(Struct, frozen=True, kw_only=True):

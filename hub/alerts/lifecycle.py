@@ -15,8 +15,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct, field, structs
 
+from edge.api.alerts import AlertKind
 from edge.text_utils import join_truncated
-from hub.alerts.models import Alert, AlertKind, AlertList, DetectedProblem
+from hub.alerts.models import Alert, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
 """Seconds that a problem must be absent before its alert ends; twice a device's reboot time."""

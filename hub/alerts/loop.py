@@ -12,16 +12,21 @@ from pathlib import Path
 
 from msgspec import Struct, field, structs
 
-from edge import decoding
+from edge import decoding, health
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
+from edge.health import FleetRows, Kind
+from edge.health.problems import HUB_ALERTS
+from edge.health.replicas import restart_key
+from edge.health.rows import Credential
 from edge.text_utils import join_truncated
-from hub.alerts import inputs, lifecycle, rules, storage
-from hub.alerts.inputs import AlertInput, HourlyCounters
+from hub.alerts import detection, inputs, lifecycle, storage
+from hub.alerts.inputs import HourlyCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
+from hub.api import health_rows, rollout_rows
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.store.records import WriteBatch
@@ -39,6 +44,16 @@ STARTUP_GRACE = 120.0
 
 This is twice the grace period in `hub.fleet.devices`.
 """
+STARTUP_KINDS = HUB_ALERTS | {
+    "workload-down",
+    "replica-unhealthy",
+    "job-failed",
+    "job-missed",
+    "log-forwarding-failed",
+}
+"""Alerts that do not mistake a device that has yet to reconnect for a failure."""
+VOLUME_KINDS = frozenset({"data-left-behind", "volume-vanished"})
+"""Alerts that can start that early too, but not resolve: a missing report may hide a volume."""
 DOCUMENT_KINDS = frozenset({"certificate-ending", "secret-unsealed"})
 """Alerts that follow from stored documents, so they can resolve before devices reconnect."""
 REFRESHED_KINDS = DOCUMENT_KINDS | {
@@ -95,33 +110,32 @@ class AlertEvaluator(Struct, kw_only=True):
             self.has_unsaved_changes = False
 
     def _detect_problems(self, now: float) -> tuple[DetectedProblem, ...]:
-        """Run the rules that the hub has enough information for, and keep other alerts open."""
+        """Return the problems that the hub knows enough about, and keep other alerts open."""
         state = self.writer.state
-        snapshot = self._snapshot(now)
+        rows = self._collect_rows(now)
+        problems = health.find_problems(rows)
         if is_ready_to_evaluate(state, now):
-            return rules.evaluate_alert_rules(snapshot)
+            return tuple(detection.detect(problems, rows))
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
-        usable = rules.STARTUP_RULES if has_reports else rules.HUB_RULES
-        kinds = rules.STARTUP_KINDS if has_reports else rules.HUB_KINDS
-        refreshed: list[DetectedProblem] = []
-        if (
-            self.state.alerts.open
-            and state.is_trusted_by_fleet
-            and not state.recovery.is_recovering
-        ):
-            kinds |= DOCUMENT_KINDS
-            refreshed = [
-                structs.replace(problem, only_sustains=True)
-                for problem in rules.evaluate_alert_rules(snapshot)
-                if problem.kind in REFRESHED_KINDS
-            ]
+        can_resolve = STARTUP_KINDS if has_reports else HUB_ALERTS
+        can_start = STARTUP_KINDS | VOLUME_KINDS if has_reports else HUB_ALERTS
+        has_documents = state.is_trusted_by_fleet and not state.recovery.is_recovering
+        if has_documents:
+            can_resolve |= DOCUMENT_KINDS
+        usable = []
+        for problem in problems:
+            if problem.kind.alert in can_start or problem.kind is Kind.CREDENTIAL_EXPIRING:
+                usable.append(problem)
+            elif has_documents and problem.kind.alert in REFRESHED_KINDS:
+                usable.append(structs.replace(problem, can_start_alert=False))
         unchecked = (
             DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
             for alert in self.state.alerts.open
-            for subject in (() if alert.kind in kinds else alert.subjects)
+            if alert.kind not in can_resolve
+            for subject in alert.subjects
         )
         # Of several problems with the same kind and subject, the last one counts.
-        return (*unchecked, *refreshed, *rules.evaluate_alert_rules(snapshot, usable))
+        return (*unchecked, *detection.detect(usable, rows))
 
     def _notify(self) -> None:
         """Emit an event for each changed alert, and queue its notifications."""
@@ -147,38 +161,31 @@ class AlertEvaluator(Struct, kw_only=True):
         self.writer.queue.queue_fleet_wide_messages()
         self.writer.changes.notify()
 
-    def _snapshot(self, now: float) -> AlertInput:
-        state = self.writer.state
-        view = state.view(now)
-        names: Iterable[str] = view.statuses
-        reconnects = {name: self.writer.reconnect_counts_by_device.get(name, 0) for name in names}
+    def _collect_rows(self, now: float) -> FleetRows:
+        """Add what only the running hub knows to the rows of its state."""
+        writer = self.writer
+        snapshot = rollout_rows.take_rollout_snapshot(writer.state, now)
+        names: Iterable[str] = snapshot.fleet.statuses
+        reconnects = {name: writer.reconnect_counts_by_device.get(name, 0) for name in names}
         self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)
-        self.restarts = inputs.update_counters(self.restarts, _restarts(state), now)
-        return AlertInput(
-            view=view,
-            now=now,
-            rollouts=state.rollout_states,
-            stranded={name: each.stranded for name, each in state.evidence.items()},
+        self.restarts = inputs.update_counters(self.restarts, _restarts(writer.state), now)
+        share_links = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        servers = (
+            Credential("server", owner, validity.not_before, validity.not_after)
+            for owner, validity in sorted(writer.server_certificates.items())
+        )
+        return structs.replace(
+            health_rows.collect_rows(writer.state, now, snapshot),
             reconnects=self.reconnects.counts,
             restarts=self.restarts.counts,
             just_restarted=self.restarts.increased_at(now),
-            upgrade=state.plan_upgrade(view.statuses, now),
-            storage=read_storage_status(
-                self.writer.identity.folder, self.writer.database.write_error
-            ),
-            image_store=self.writer.image_store,
-            config_problem=self.config_problem(),
+            hub_storage=read_storage_status(writer.identity.folder, writer.database.write_error),
+            image_store=writer.image_store,
+            alert_config_problem=self.config_problem(),
             failing_receivers=self.failing_receivers(),
-            dashboard_problem=self.writer.dashboard_problem,
-            server_certificates={
-                owner: (validity.not_before, validity.not_after)
-                for owner, validity in self.writer.server_certificates.items()
-            },
-            share_links=links.decode_share_links(
-                self.writer.get_db_metadata(links.SHARE_LINKS_DB_KEY)
-            ),
+            dashboard_problem=writer.dashboard_problem,
+            credentials=(*servers, *inputs.issued_credentials(snapshot.fleet, share_links, now)),
             clock_skews={name: self._clock_skew(name) for name in names},
-            maintenance_sites=frozenset(state.ledger.quiet(now)),
         )
 
     def _clock_skew(self, node: str) -> float:
@@ -250,7 +257,7 @@ def _event_fields(alert: Alert, state: HubState) -> EventFields:
 
 def _restarts(state: HubState) -> Mapping[str, int]:
     return {
-        f"{status.slot} on {latest.report.node}": status.restarts
+        restart_key(status.slot, latest.report.node): status.restarts
         for latest in state.reports.values()
         for status in latest.report.replicas
     }

@@ -1,51 +1,15 @@
 """Immutable alert types: detected problems, alerts and the stored alert list.
 
-`hub.alerts.rules` detects problems, and `hub.alerts.lifecycle` starts and ends alerts.
+`hub.alerts.detection` selects problems, and `hub.alerts.lifecycle` starts and ends alerts.
 """
-
-from typing import Literal
 
 import msgspec
 
-from edge.api.alerts import ALERT_SUBJECTS_MAX, RESOLVING_SUFFIX, AlertRow
-
-OriginalAlertKind = Literal[
-    "device-gone",
-    "work-unplaced",
-    "disk-filling",
-    "flapping",
-    "certificate-ending",
-    "clock-wrong",
-    "rollout-stuck",
-    "secret-unsealed",
-    "data-left-behind",
-    "workload-down",
-    "replica-unhealthy",
-    "job-failed",
-    "job-missed",
-    "log-forwarding-failed",
-    "hub-write-failed",
-    "hub-disk-filling",
-    "image-missing",
-    "image-store-filling",
-    "alert-config-invalid",
-    "notifications-failing",
-    "dashboard-down",
-    "upgrade-failed",
-    "upgrade-stuck",
-    "replication-lag",
-]
-"""The kinds that release 0.3.0 can load from the database. Add new kinds to `AlertKind` only."""
-AlertKind = Literal[
-    OriginalAlertKind,
-    "volume-vanished",
-    "device-degraded",
-]
-"""The kinds of alert. Never rename or remove one, because external programs match on them."""
+from edge.api.alerts import ALERT_SUBJECTS_MAX, RESOLVING_SUFFIX, AlertKind, AlertRow
 
 
 class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """One problem that an alert rule detected, such as a device that is low on disk space."""
+    """A problem of `edge.health`, with the identity and the delay of its alert."""
 
     kind: AlertKind
     subject: str

@@ -9,7 +9,8 @@ from typing import get_args
 
 import msgspec
 
-from hub.alerts.models import Alert, AlertList, OriginalAlertKind
+from edge.api.alerts import OriginalAlertKind
+from hub.alerts.models import Alert, AlertList
 
 ORIGINAL_KINDS = frozenset(get_args(OriginalAlertKind))
 

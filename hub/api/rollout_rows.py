@@ -6,14 +6,15 @@
   once. Its progress is still reported.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
 from edge.documents import Control, Deployment
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
+from edge.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts import units
@@ -63,7 +64,38 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
     progress = snapshot.rollouts.get(name)
     if progress is not None and progress.scope.version != newest.version:
         progress = None
-    replicas = _replica_progress(snapshot, newest, progress)
+    return _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
+
+
+def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:
+    """Yield the rollouts as the hub last decided them, and failed ones that it does not manage.
+
+    Unlike `build_rollout_status`, this does not walk all devices for every deployment.
+    """
+    reports = (each.latest.report for each in snapshot.fleet.statuses.values() if each.latest)
+    failed = {(each.deployment, each.version) for report in reports for each in report.failures}
+    for name, newest in sorted(snapshot.fleet.ledger.deployments.items()):
+        progress = snapshot.rollouts.get(name)
+        if progress and progress.scope.version == newest.version:
+            row = _rollout_row(snapshot, newest, progress, progress.scope.units)
+            if row.phase in ROLLED_BACK_PHASES:
+                strays = (
+                    UnitRow(slot="", node=e.node, version=row.version)
+                    for e in progress.scope.strays
+                )
+                row = structs.replace(row, units=(*row.units, *strays))
+            yield row
+        elif newest.rollout and (name, newest.version) in failed:
+            yield _rollout_row(snapshot, newest, None, _replica_progress(snapshot, newest, None))
+
+
+def _rollout_row(
+    snapshot: RolloutSnapshot,
+    newest: Deployment,
+    progress: RolloutState | None,
+    replicas: tuple[RolloutReplica, ...],
+) -> RolloutRow:
+    name = newest.name
     step = progress.step if progress else _all_at_once_step(newest, replicas)
     limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None

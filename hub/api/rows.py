@@ -93,44 +93,65 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     upgrade = report.upgrade if report else None
     member = view.ledger.members[device.device]
     document = view.ledger.nodes.get(device.device)
-    link = device_connectivity(view, device)
     issued = (each.issued_at for each in view.issued.get(device.name, ()))
+    return structs.replace(
+        brief_node_row(view, device),
+        labels=dict(sorted(device.labels.items())),
+        address=report.address if report else "",
+        revisions=_revisions(report.replicas if report else ()),
+        facts=_facts(facts) if facts else None,
+        device_marks=facts.device_marks if facts else "",
+        cdi_devices=cdi.select_names(facts.devices) if facts else (),
+        unlimited=facts.unlimited if facts else (),
+        voucher=member.member.voucher,
+        member=member.digest,
+        approved_scopes=tuple(sorted(approvers(view.ledger, device.device))),
+        node_version=document.version if document else 0,
+        held={each.stream: each.version for each in report.held} if report else {},
+        joined_at=min(issued, default=0.0),
+        version=device.agent_version,
+        former_slots=tuple(view.former_slots.get(device.name, ())),
+        upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,
+    )
+
+
+def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
+    """Return the part of `node_row` that `edge.health` reads, which the hub builds all the time."""
+    report = device.latest.report if device.latest else None
+    facts = device.latest.facts if device.latest else None
+    link = device_connectivity(view, device)
     return NodeRow(
         name=device.name,
         id=device.device,
         site=device.site,
-        labels=dict(sorted(device.labels.items())),
+        labels={},
+        facts=_capacity(facts) if facts else None,
         state=device_state(device, link),
-        address=report.address if report else "",
-        revisions=_revisions(report.replicas if report else ()),
         last_seen=device.last_seen,
-        facts=_facts(facts) if facts else None,
-        device_marks=facts.device_marks if facts else "",
-        cdi_devices=cdi.select_names(facts.devices) if facts else (),
         cdi_problems=facts.cdi_problems if facts else (),
-        unlimited=facts.unlimited if facts else (),
         trouble=facts.trouble if facts else "",
         firewall=facts.firewall if facts else "",
         scheduling=device.scheduling,
         approved=device.is_approved,
         reporting=device.is_reporting,
         sealed=tuple(sorted(view.sealed.get(device.device, ()))),
-        voucher=member.member.voucher,
-        member=member.digest,
-        approved_scopes=tuple(sorted(approvers(view.ledger, device.device))),
-        node_version=document.version if document else 0,
-        held={each.stream: each.version for each in report.held} if report else {},
         alarm=view.alarms.get(device.device, ""),
         reason=link.reason or view.alarms.get(device.device, "") or device.not_ready_reason,
-        joined_at=min(issued, default=0.0),
         schema=device.schema,
-        version=device.agent_version,
         volumes=_volumes(device),
-        former_slots=tuple(view.former_slots.get(device.name, ())),
         features=schemas.reported_features(report.schemas) if report else (),
-        upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,
         data=_data_rows(device.data),
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
+    )
+
+
+def _capacity(facts: Facts) -> FactsRow:
+    return FactsRow(
+        architecture=facts.architecture,
+        memory=facts.memory,
+        cpus=facts.cpus,
+        disk=facts.disk,
+        disk_total=facts.disk_total,
     )
 
 
@@ -207,7 +228,7 @@ def deployment_status(view: FleetView, name: str) -> Status | None:
         digest=stored.digest,
         deleted=name not in view.ledger.deployments,
         expected=tuple(_expected(view, name)),
-        unplaced=tuple(_unplaced_row(each) for each in _unschedulable(view.placement, name)),
+        unplaced=unplaced_rows(view, name),
         replicas=replica_rows(view, name),
         failures=tuple(_failure_rows(view, name, stored.counter[0])),
         has_conditions=True,
@@ -474,6 +495,11 @@ def _expected(view: FleetView, name: str) -> Iterator[Expected]:
         for place in assignment.replicas:
             if place.deployment == name:
                 yield Expected(slot=place.slot, node=device.name, term=place.term)
+
+
+def unplaced_rows(view: FleetView, name: str) -> tuple[UnplacedRow, ...]:
+    """Return what the scheduler found no device for in a deployment."""
+    return tuple(_unplaced_row(each) for each in _unschedulable(view.placement, name))
 
 
 def _unschedulable(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:

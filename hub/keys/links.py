@@ -13,7 +13,7 @@ import msgspec
 
 from edge import decoding
 from edge.api.links import LinkRow, LinkScope
-from edge.health_rules import SHORT_LIFETIME_MAX
+from edge.health.expiry import SHORT_LIFETIME_MAX
 from edge.trust import Ledger
 from edge.web import pages
 from hub.keys import readers

@@ -9,16 +9,15 @@ from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.placement import NodeView
 from edge.placement.left_behind import find_left_behind_volumes
-from hub.alerts import rules
-from hub.alerts.inputs import AlertInput
 from tests.support.builders import NOW
+from tests.support.health import detected
 from tests.support.stateful import Fleet, backup, database
 
 DB = "notes/db.1"
 
 
 def alerts(fleet):
-    found = rules.evaluate_alert_rules(AlertInput(view=fleet.state.view(NOW), now=NOW))
+    found = detected(fleet.state, now=NOW)
     return [each for each in found if each.kind == "data-left-behind"]
 
 

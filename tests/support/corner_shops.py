@@ -232,6 +232,8 @@ def healthy_fleet(stores: int = 8) -> Shops:
         shops.site(f"store-{number}")
         shops.run(f"store-{number}-till-2", f"prices/prices.{number}")
         shops.run(f"store-{number}-till-2", f"payments/queue.{number}")
+        voters = tuple(shops.state.ledger.names[f"store-{number}-{each}"] for each in STORE[:3])
+        shops.add_document(builders.voters(site=f"store-{number}", voters=voters))
     shops.site("depot", DEPOT)
     shops.run("depot-spare-1", f"prices/prices.{stores + 1}")
     deployments(shops)

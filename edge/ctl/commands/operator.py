@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from edge import documents, health_rules
+from edge import documents
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.countersign import countersign
 from edge.ctl.fleet import (
@@ -27,9 +27,10 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Operator, RestrictedKey, Scope, Trust
 from edge.errors import ConfigError, EdgeError
+from edge.health import signers
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
-from edge.trust import authority, succession
+from edge.trust import succession
 
 root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 
@@ -249,21 +250,21 @@ def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
         terminal.print_message(f"warning: new machines reject {step}")
     lapsed = sorted(succession.lapsed_documents(review.ledger, fleet.now()))
     missed = review.missed_deletions.items()
-    for text, advice in (
-        *map(health_rules.diagnose_lapsed_devices, lapsed),
-        *(health_rules.diagnose_missed_deletion(name, devices) for name, devices in missed),
+    for problem in (
+        *map(signers.lapsed_operator_problem, lapsed),
+        *(signers.missed_deletion_problem(name, devices) for name, devices in missed),
     ):
-        terminal.print_message(f"warning: {text}; run `{advice}`")
+        terminal.print_message(f"warning: {problem.summary}; run `{problem.advice}`")
 
 
 def _renew_revocation_list(fleet: Fleet) -> None:
     """Sign the revocation list again if its signer is gone, or new machines would ignore it."""
-    if problem := authority.lapsed_signers(fleet.ledger, "revocation", fleet.now()):
+    if problem := signers.check_revocation_list(fleet.ledger, fleet.now()):
         try:
             fleet.submit(build_next_revocation_list(fleet))
         except EdgeError as error:
-            text, advice = health_rules.diagnose_lapsed_revocations(problem)
-            terminal.print_message(f"warning: {text}; {advice} (this machine cannot: {error})")
+            text = f"{problem.summary}; {problem.advice}"
+            terminal.print_message(f"warning: {text} (this machine cannot: {error})")
         else:
             terminal.print_message("signed the revocation list again, with the same entries")
 

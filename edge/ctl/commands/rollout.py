@@ -8,7 +8,7 @@ from functools import partial
 import click
 import msgspec
 
-from edge import rollout_status, secret_rotation
+from edge import rollout_status, rotation_status, secret_rotation
 from edge.ctl.build import origins
 from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import pipeline, submission
@@ -22,7 +22,6 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
-from edge.ctl.secrets import rotation
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import RevisionStep, Rotation, ScaleDown, Update, deploy_steps
 from edge.documents import Control, Deployment
@@ -45,7 +44,7 @@ def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout or secret rotation of NAME."""
     with open_fleet(opts.context) as fleet:
         view = _fetch_rollout(fleet, name)
-        progress = rotation.rotation_progress(name, fleet.snapshot.replicas(name))
+        progress = rotation_status.rotation_progress(name, fleet.snapshot.replicas(name))
         data_lines = [] if opts.is_json else _describe_data(fleet, view)
     lines = [*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view)]
     if progress.is_active and view.phase in {"done", "idle"}:

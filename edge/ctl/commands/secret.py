@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from edge import files
+from edge import files, rotation_status
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
@@ -19,7 +19,6 @@ from edge.ctl.secrets import (
     recipients,
     registry_logins,
     removal,
-    rotation,
     sealed,
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
@@ -84,8 +83,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
             terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
-        users = rotation.replicas_using(deployment, short, replicas) if deployment else []
-        for line in rotation.describe_effects(deployment, users) if deployment else ():
+        users = rotation_status.replicas_using(deployment, short, replicas) if deployment else []
+        for line in rotation_status.describe_effects(deployment, users) if deployment else ():
             terminal.print_message(line)
         _require_delivered(result)
         if deployment and users and (wait or timeout is not None):

@@ -1,5 +1,7 @@
 """`edgectl site`: manages a site's DNS, and the devices that vote in its failover quorum."""
 
+from collections.abc import Iterable
+
 import click
 
 from edge.api.nodes import NodeRow
@@ -9,7 +11,6 @@ from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.net import dns_status
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -17,6 +18,8 @@ from edge.ctl.waiting import loop
 from edge.ctl.waiting.loop import Poller
 from edge.ctl.waiting.operation import BestEffort
 from edge.documents import SiteSettings, Voters
+from edge.health.dns import silent_devices
+from edge.services import site_dns
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
 """Seconds to wait for the devices to report that they answer DNS."""
@@ -79,7 +82,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
         is_enabled = settings is not None and settings.dns
         timeout = DNS_CONFIRMATION_TIMEOUT if is_on else 0.0
         devices = _wait_for_dns_status(fleet, site_name, timeout) if is_enabled else []
-    silent = dns_status.silent_devices(devices)
+    silent = silent_devices(devices)
     for name, (reason, remedy) in silent.items():
         terminal.print_message(f"warning: {name} does not answer DNS: {reason}; {remedy}")
     text = f"site {site_name}: DNS is off"
@@ -94,11 +97,20 @@ def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> list[N
     """Return a site's devices once the online ones report a DNS status, or after the timeout."""
 
     def has_all_reports(rows: tuple[NodeRow, ...]) -> bool:
-        return not any(map(dns_status.is_awaited, dns_status.site_devices(rows, site_name)))
+        return not any(map(_is_awaited, _site_devices(rows, site_name)))
 
     reports = BestEffort(name="the start of DNS", is_reached=has_all_reports, limit=timeout)
     rows = loop.wait(reports, Poller(fleet.hub.list_nodes_if_changed, can_retry=False))
-    return dns_status.site_devices(rows, site_name)
+    return _site_devices(rows, site_name)
+
+
+def _site_devices(nodes: Iterable[NodeRow], site: str) -> list[NodeRow]:
+    return [row for row in nodes if row.site == site and row.state not in {"revoked", "pending"}]
+
+
+def _is_awaited(row: NodeRow) -> bool:
+    """Return whether an online device has yet to report its DNS status."""
+    return row.reporting and not site_dns.reported_status(row.features)
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:

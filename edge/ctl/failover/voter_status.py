@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.nodes import NodeRow
 from edge.ctl.failover import voters
 from edge.documents import Operator
 from edge.trust import Ledger, authority
@@ -52,14 +52,6 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
         held_by=tuple(sorted(names.get(each, each) for each in document.voters if each in held)),
         gone=gone,
     )
-
-
-def sites_needing_voters(ledger: Ledger, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
-    """Return the sites that have a lease quorum or at-most-once (``strict``) replicas."""
-    deployments = ledger.deployments.values()
-    strict = {(d.name, w.name) for d in deployments for w in d.workloads if w.failover == "strict"}
-    with_strict = {row.site for row in rows if (row.deployment, row.workload) in strict}
-    return tuple(sorted({*with_strict, *ledger.voters} - {""}))
 
 
 def choose_initial_voters(

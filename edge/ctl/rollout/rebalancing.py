@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
+from edge.ctl.output.findings import Finding, warning_finding
 from edge.ctl.rollout import move_checks
 from edge.ctl.rollout.move_checks import PlacementSnapshot
-from edge.health_rules import Diagnosis
 from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
 from edge.placement import Held, slot_kinds
 from edge.text_utils import join_truncated
@@ -20,8 +20,8 @@ MOVES_PER_SITE_MAX = 10
 
 def diagnose_piled_replicas(
     fleet: PlacementSnapshot, replicas: Iterable[ReplicaRow]
-) -> Iterator[Diagnosis]:
-    """Yield a diagnosis, with the commands that spread the replicas, for each uneven site."""
+) -> Iterator[Finding]:
+    """Yield a warning, with the commands that spread the replicas, for each uneven site."""
     reassigned = {row.slot for row in replicas if row.wanted and row.healthy and row.term > 1}
     by_site: defaultdict[str, dict[Slot, Held]] = defaultdict(dict)
     for slot, held in fleet.current.items():
@@ -34,7 +34,8 @@ def diagnose_piled_replicas(
         nodes = {name: node for name, node in fleet.nodes.items() if node.site == site}
         if moves := _plan_moves(replace(fleet, nodes=nodes, current=current), candidates):
             sources = join_truncated(sorted({current[slot].node for slot in moves}))
-            yield Diagnosis(
+            yield warning_finding(
+                "placement",
                 f"site {site}: replicas have piled up on {sources}, so one failure hits them all",
                 " && ".join(f"edgectl move {slot} --to {node}" for slot, node in moves.items()),
             )

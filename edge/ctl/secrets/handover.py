@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import trust
+from edge import rotation_status, trust
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import not_found
-from edge.ctl.secrets import distribution, recipients, registry_logins, rotation, sealed
+from edge.ctl.secrets import distribution, recipients, registry_logins, sealed
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Scope, Secret
@@ -107,8 +107,10 @@ def describe(fleet: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow
     if names and former:
         advice = "replace the values with `edgectl secret set`"
         yield f"the operators of {_title(former)} still know {secrets}; {advice}"
-    users = {e.slot: e for name in names for e in rotation.replicas_using(deployment, name, rows)}
-    for effect in rotation.describe_effects(deployment, users.values()):
+    users = {
+        e.slot: e for name in names for e in rotation_status.replicas_using(deployment, name, rows)
+    }
+    for effect in rotation_status.describe_effects(deployment, users.values()):
         yield f"the secrets are encrypted again: {effect.removeprefix('warning: ')}"
     for registry in registry_logins.logins_for_deployment(fleet, deployment):
         owner = fleet.snapshot.boxes[access.login_secret_name(registry)].scope

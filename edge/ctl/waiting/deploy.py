@@ -6,13 +6,12 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import secret_rotation
+from edge import rotation_status, secret_rotation
 from edge.api.deployments import Status
 from edge.ctl.fleet import device_rows
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
-from edge.ctl.secrets import rotation
 from edge.ctl.waiting import stability
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.ctl.waiting.stability import StabilityTracker
@@ -186,15 +185,15 @@ class Rotation(RevisionStep, kw_only=True):
         if users and not any(each.rotation for each in users):
             problem = "cannot wait: the secret is set, but this hub is too old to report a rotation"
             return Progress("failed", f"{problem}; upgrade edge-hub", exit_code=ExitCode.FAILURE)
-        replicas = rotation.rotation_progress(name, rows.status.replicas)
+        replicas = rotation_status.rotation_progress(name, rows.status.replicas)
         confirmed = [each for each in replicas.current if each.state != "unknown"]
         down = [each for each in confirmed if each in users and not each.healthy]
-        lines = (*replicas.details, *(f"{rotation.label(e)}: {e.state}" for e in down))
+        lines = (*replicas.details, *(f"{rotation_status.label(e)}: {e.state}" for e in down))
         if replicas.failed:
             return Progress("failed", f"{name}: {replicas.summary}; run {replicas.advice}", lines)
         if replicas.pending or down:
             return Progress("running", lines=lines)
-        offline = join_truncated(map(rotation.label, replicas.offline))
+        offline = join_truncated(map(rotation_status.label, replicas.offline))
         if offline and not confirmed:
             problem = f"cannot confirm the new value: {offline} will get it on reconnecting"
             return Progress("failed", problem, lines, exit_code=ExitCode.TIMED_OUT)

@@ -118,14 +118,6 @@ def summarise_devices(
     return summaries | {e.name: structs.replace(summaries[e.name], upgrade=e) for e in upgrades}
 
 
-def device_states(view: FleetView) -> dict[str, str]:
-    """Return each device's state, by name."""
-    return {
-        name: rows.device_state(each, rows.device_connectivity(view, each))
-        for name, each in view.statuses.items()
-    }
-
-
 @lru_cache(maxsize=SORT_KEY_CACHE_SIZE)
 def natural_sort_key(name: str) -> tuple[str | int, ...]:
     """Return a sort key that puts ``till-10`` after ``till-2``."""

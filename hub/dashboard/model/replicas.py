@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
+from edge.health import Problem
+from edge.health.replicas import FAILURE_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
 
 REPLICA_LABELS: dict[Badge, str] = {
@@ -53,15 +55,17 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
 
 
 def summarise_replicas(
-    rows: Iterable[ReplicaRow], states: Mapping[str, str]
+    rows: Iterable[ReplicaRow], states: Mapping[str, str], problems: Iterable[Problem]
 ) -> dict[str, ReplicaSummary]:
     """Return a summary of each scheduled replica, by ID; ``states`` has the device states."""
+    failing = {(e.subject.slot, e.subject.node) for e in problems if e.kind in FAILURE_KINDS}
     best: dict[str, ReplicaSummary] = {}
     wanted: set[str] = set()
     for row in rows:
         if not row.node and states.get(row.replica.partition("@")[2]) == "pending":
             continue  # an unapproved device's replicas are not missing
-        replica = ReplicaSummary(row=row, badge=_badge(row, states))
+        badge: Badge = "down" if (row.slot, row.node) in failing else _badge(row, states)
+        replica = ReplicaSummary(row=row, badge=badge)
         if row.wanted:
             wanted.add(row.slot)
         before = best.get(row.slot)
@@ -77,11 +81,9 @@ def _rank(replica: ReplicaSummary) -> tuple[int, int]:
 def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:
     if not row.node:
         return "down"
-    if row.healthy:
+    if row.healthy or row.state == "failed":  # a function's failed run that is tolerated
         return "ok"
     if row.state != "unknown":
-        is_failing = row.state == "starting" and row.restarts > 0
-        is_failing |= row.is_marked_unhealthy
-        return "down" if is_failing else REPLICA_BADGES.get(row.state, "offline")
+        return REPLICA_BADGES.get(row.state, "offline")
     badge = DEVICE_BADGES.get(states.get(row.node, ""), "offline")
     return {"warning": "down", "ok": "offline", "new": "offline"}.get(badge, badge)  # type: ignore[return-value]

@@ -9,10 +9,12 @@ from datetime import UTC, tzinfo
 
 from msgspec import Struct, field, structs
 
+from edge import health
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
-from hub.api import rollout_rows, rows
+from edge.health import Problem
+from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.model.devices import DeviceSummary
@@ -60,6 +62,8 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     devices: Mapping[str, DeviceSummary] = field(default_factory=dict)
     replicas: Mapping[str, ReplicaSummary] = field(default_factory=dict)
     """Replica ID → that replica's summary."""
+    problems: tuple[Problem, ...] = ()
+    """The problems that need attention."""
     deployments: tuple[DeploymentSummary, ...] = ()
     jobs: tuple[JobSummary, ...] = ()
     failures: Sequence[DeviceFailure] = ()
@@ -80,11 +84,11 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_rollout_snapshot(state, now)
     specs = state.ledger.deployments
-    states = devices.device_states(view.fleet)
-    slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
-    plan = state.plan_upgrade(view.fleet.statuses, now) if state.ledger.upgrade else None
-    upgrades = plan.progress.devices if plan else ()
-    summaries = devices.summarise_devices(view.fleet, states, slots, upgrades)
+    rows = health_rows.collect_rows(state, now, view)
+    problems = tuple(each for each in health.find_problems(rows) if each.needs_attention)
+    states = {row.name: row.state for row in rows.nodes}
+    slots = replicas.summarise_replicas(rows.replicas, states, problems)
+    summaries = devices.summarise_devices(view.fleet, states, slots, rows.upgrade.devices)
     failed = failures.find_failures(extras.events)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
@@ -95,6 +99,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         recovering=state.recovery.summary,
         devices=_with_last_contact(summaries, failed, extras.metrics, now),
         replicas=slots,
+        problems=problems,
         deployments=deployments.summarise_deployments(specs, slots.values(), state.rollout_states),
         jobs=jobs.summarise_jobs(specs, slots.values()),
         failures=failed,

@@ -88,7 +88,7 @@ def build_page(
     drawn = tiles
     if len(tiles) > SITES_SHOWN_MAX:
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
-    items = attention.merge_alerts_into_problems(attention.find_problems(snapshot), snapshot)
+    items = attention.list_items(snapshot)
     site_count = len({each.site for each in devices})
     all_sites = pluralise(site_count, "site")
     count_text = f"{all_sites}, {pluralise(len(devices), 'device')}"

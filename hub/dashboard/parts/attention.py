@@ -1,19 +1,24 @@
-"""The dashboard's "Needs attention" list: the fleet's problems, merged with the hub's alerts.
+"""The dashboard's "Needs attention" list: the problems of `edge.health`, in groups.
 
 It lists causes, not symptoms, worst first: outages, then device failures without an outage, then
-offline and unapproved devices. An offline site is one item, not one per device. An alert about a
-device that is already listed joins that item. Sites under maintenance are left out.
+offline and unapproved devices. An offline site is one item, not one per device. Anything else about
+a device that is listed joins that item. Sites under maintenance are left out.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
+from edge import health
+from edge.api.alerts import AlertRow
+from edge.api.nodes import ReplicaRow
+from edge.health import Kind, Problem, Subject
+from edge.health.problems import HUB_ALERTS, deployment_subject
+from edge.health.replicas import FAILURE_KINDS
 from edge.text_utils import join_truncated, pluralise
-from hub.dashboard.model.badges import WORST_FIRST, Badge
+from hub.dashboard.model.badges import DEVICE_BADGES, WORST_FIRST, Badge
 from hub.dashboard.model.devices import (
     DeviceSummary,
     as_sentence,
@@ -21,43 +26,25 @@ from hub.dashboard.model.devices import (
     group_by_site,
     is_or_are,
 )
-from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import TimeFormatter
 
 SITE_OUTAGE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
 DEVICE_OFFLINE_TEXT = "The device is unreachable. Check its power and network."
-REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
-"""Alert kinds that the "Needs attention" list omits, as it already shows the same problems."""
-DEPLOYMENT_ALERT_KINDS = frozenset(
-    {
-        "rollout-stuck",
-        "secret-unsealed",
-        "workload-down",
-        "replica-unhealthy",
-        "job-failed",
-        "job-missed",
-        "log-forwarding-failed",
-        "data-left-behind",
-        "replication-lag",
-        "volume-vanished",
-    }
+STATE_KINDS = frozenset(
+    {Kind.DEVICE_UNAVAILABLE, Kind.DEVICE_DEAD, Kind.DEVICE_OFFLINE, Kind.DEVICE_REBOOTING}
 )
-"""Alert kinds whose subject is a deployment or a part of one, not a device."""
-HUB_ALERT_KINDS = frozenset(
-    {
-        "hub-write-failed",
-        "hub-disk-filling",
-        "image-missing",
-        "image-store-filling",
-        "alert-config-invalid",
-        "notifications-failing",
-        "dashboard-down",
-    }
-)
-OUTAGE_ALERT_KINDS = frozenset({"workload-down", "job-failed"})
-"""Alert kinds that are omitted while the list shows the same replicas as down."""
+OUTAGE_KINDS = frozenset({Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING})
+SYMPTOM_KINDS = OUTAGE_KINDS | {Kind.SITE_UNREACHABLE, Kind.REPLICA_UNREACHABLE}
+"""Problems that follow from those of single devices or replicas, which are listed instead."""
+BADGE_BY_KIND: dict[Kind, Badge] = {
+    Kind.NO_MATCHING_DEVICE: "down",
+    Kind.AWAITING_PROMOTION: "new",
+    Kind.ROLLOUT_STOPPED: "inactive",
+    Kind.DEPLOYMENT_STOPPING: "busy",
+    Kind.REPLICA_PENDING: "busy",
+}
 
 
 class AttentionItem(Struct, frozen=True, kw_only=True):
@@ -75,27 +62,66 @@ class AttentionItem(Struct, frozen=True, kw_only=True):
     """The suggested fix, with commands in backticks. Not shown on wall-mounted screens."""
     devices: frozenset[str] = frozenset()
     """The names of the affected devices."""
-    covered_alerts: frozenset[tuple[str, str]] = frozenset()
-    """The (kind, affected object) pairs of alerts that are hidden as duplicates of this item."""
 
 
-def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
-    """Return the fleet's current problems, except at sites under maintenance."""
-    devices = [e for e in snapshot.devices.values() if e.site not in snapshot.maintenance]
+def list_items(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
+    """Return the fleet's problems and other alerts, except at sites under maintenance."""
+    silenced = snapshot.maintenance.keys()
+    by_state = defaultdict(list)
+    failing = []
+    unschedulable = []
+    others = []
+    for problem in snapshot.problems:
+        is_pending = problem.kind in STATE_KINDS and problem.code == "pending"
+        if problem.kind in SYMPTOM_KINDS or (problem.sites <= silenced and not is_pending):
+            continue
+        if problem.kind in STATE_KINDS and problem.code != "leaving":
+            state = "isolated" if DEVICE_BADGES[problem.code] == "isolated" else problem.code
+            by_state[state].append(snapshot.devices[problem.subject.node])
+        elif problem.kind in FAILURE_KINDS:
+            failing.append(problem)
+        elif problem.kind is Kind.REPLICA_UNSCHEDULABLE:
+            if problem.subject.slot in snapshot.replicas:  # else its device awaits approval
+                unschedulable.append(problem)
+        elif not (problem.kind is Kind.JOB_FAILED and _is_shown_as_down(problem, snapshot)):
+            others.append(problem)
     items = [
-        *_dead(devices),
-        *_failing(devices),
-        *_unschedulable(snapshot.replicas.values()),
-        *_degraded(devices),
-        *_offline(devices),
-        *_isolated(devices),
-        *_blocked_rollouts(snapshot),
-        *_awaiting_approval(snapshot.pending_devices),
+        *_dead(by_state["dead"]),
+        *_failing(failing, snapshot),
+        *_unschedulable(unschedulable),
+        *_offline(by_state["offline"], snapshot.devices.values()),
+        *_isolated(by_state["isolated"]),
+        *_awaiting_approval(by_state["pending"]),
     ]
-    return sort_by_severity(items)
+    alerts = (e for e in _other_alerts(snapshot) if not e.sites or set(e.sites) - silenced)
+    for item in (*_group(others, snapshot), *(_alert_item(each, snapshot) for each in alerts)):
+        _add_item(items, item)
+    return _sort_by_severity(items)
 
 
-def sort_by_severity(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
+def _add_item(items: list[AttentionItem], new: AttentionItem) -> None:
+    """Append an item, or add its text to one that already lists all of its devices."""
+    for index, item in enumerate(items):
+        if new.devices and new.devices <= item.devices:
+            items[index] = replace(item, text=f"{item.text} {new.text}")
+            return
+    items.append(new)
+
+
+def _is_shown_as_down(problem: Problem, snapshot: DashboardSnapshot) -> bool:
+    replicas = (snapshot.replicas.get(row.slot) for row in problem.replicas)
+    return any(each and each.badge == "down" for each in replicas)
+
+
+def _other_alerts(snapshot: DashboardSnapshot) -> list[AlertRow]:
+    """Return the alerts to list. An outage with pending replicas turns red only with its alert."""
+    shown = (
+        e for e in snapshot.problems if e.kind not in OUTAGE_KINDS or _is_shown_as_down(e, snapshot)
+    )
+    return health.other_alerts(snapshot.extras.alerts, shown)
+
+
+def _sort_by_severity(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
     """Sort the "Needs attention" items by severity, then newest first."""
     return tuple(sorted(items, key=lambda e: (WORST_FIRST.index(e.badge), -e.at, e.title)))
 
@@ -111,8 +137,7 @@ def _subject_and_link(site: str, group: Sequence[DeviceSummary]) -> tuple[str, s
     return f"{len(group)} devices of {site}", f"/sites/{site}"
 
 
-def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
-    dead = (each for each in devices if each.state == "dead")
+def _dead(dead: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     for site, group in group_by_site(dead):
         down = [each.name for device in group for each in device.down_replicas]
         moved = sum(len(device.moved) for device in group)
@@ -139,69 +164,47 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         )
 
 
-def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
-    """Yield workloads that are failing on devices that are not dead."""
-    by_workload: dict[str, list[tuple[DeviceSummary, ReplicaSummary]]] = {}
-    for device in devices:
-        for each in device.down_replicas if device.state != "dead" else ():
-            by_workload.setdefault(each.workload, []).append((device, each))
-    for workload, failures in sorted(by_workload.items()):
-        device, first = max(failures, key=lambda each: each[1].row.restarts)
-        is_one = len(failures) == 1
-        row = first.row
-        is_one_site = len({each.site for each, _ in failures}) == 1
-        place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
+def _by_workload(problems: Iterable[Problem]) -> list[tuple[str, list[ReplicaRow]]]:
+    replicas: dict[str, list[ReplicaRow]] = defaultdict(list)
+    for problem in problems:
+        replicas[f"{problem.subject.deployment}/{problem.subject.workload}"] += problem.replicas
+    return sorted(replicas.items())
+
+
+def _failing(problems: Iterable[Problem], snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
+    for workload, rows in _by_workload(problems):
+        row = max(rows, key=lambda each: each.restarts)
+        is_one_site = all(each.site == row.site for each in rows)
+        place = f"in {row.site}" if is_one_site else f"on {len(rows)} devices"
         ended = "failed" if row.job else describe_exits(row)
         why = f"{'. Status' if row.job else ''}: {row.reason}" if row.reason else ""
-        named = device.short_name if is_one_site else device.name
-        flapping = (("flapping", f"{each.row.slot} on {each.row.node}") for _, each in failures)
+        device = snapshot.devices[row.node].short_name if is_one_site else row.node
         yield AttentionItem(
             badge="down",
             title=f"{workload} is failing {place}",
-            href=f"/nodes/{device.name}" if is_one else f"/deployments/{row.deployment}",
-            at=max(each.row.since for _, each in failures),
-            text=f"On {named} it {ended}{why}.",
-            brief=f"It {ended} on {named}.",
-            devices=_names(each for each, _ in failures),
-            covered_alerts=frozenset(flapping),
+            href=f"/nodes/{row.node}" if len(rows) == 1 else f"/deployments/{row.deployment}",
+            at=max(each.since for each in rows),
+            text=f"On {device} it {ended}{why}.",
+            brief=f"It {ended} on {device}.",
+            devices=frozenset(each.node for each in rows),
         )
 
 
-def _unschedulable(replicas: Iterable[ReplicaSummary]) -> Iterator[AttentionItem]:
-    """Yield workloads that have unschedulable replicas."""
-    by_workload: dict[str, list[ReplicaSummary]] = {}
-    for replica in replicas:
-        if not replica.row.node:
-            by_workload.setdefault(replica.workload, []).append(replica)
-    for workload, unplaced in sorted(by_workload.items()):
-        count = pluralise(len(unplaced), "replica")
+def _unschedulable(problems: Iterable[Problem]) -> Iterator[AttentionItem]:
+    for workload, rows in _by_workload(problems):
         yield AttentionItem(
             badge="down",
-            title=f"{workload}: {count} cannot be scheduled",
-            href=f"/deployments/{unplaced[0].row.deployment}",
-            text=unplaced[0].row.reason or "No device can run this workload.",
+            title=f"{workload}: {pluralise(len(rows), 'replica')} cannot be scheduled",
+            href=f"/deployments/{rows[0].deployment}",
+            text=rows[0].reason or "No device can run this workload.",
             brief="No device can run this workload.",
         )
 
 
-def _degraded(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
-    """Yield devices that are not ready or have raised an alarm."""
-    for device in devices:
-        if device.badge == "warning" and device.state != "dead":
-            problem = "is not ready" if device.state == "not ready" else "raised an alarm"
-            yield AttentionItem(
-                badge="warning",
-                title=f"{device.name} {problem}",
-                href=f"/nodes/{device.name}",
-                at=device.since,
-                text=device.reason,
-                devices=_names([device]),
-            )
-
-
-def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+def _offline(
+    offline: Iterable[DeviceSummary], devices: Iterable[DeviceSummary]
+) -> Iterator[AttentionItem]:
     sizes = Counter(each.site for each in devices if each.state != "revoked")
-    offline = (each for each in devices if each.state == "offline")
     for site, group in group_by_site(offline):
         times = [each.since for each in group]
         at_once = " at once" if max(times) - min(times) < SITE_OUTAGE_WINDOW else ""
@@ -223,8 +226,7 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         )
 
 
-def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
-    isolated = (each for each in devices if each.badge == "isolated")
+def _isolated(isolated: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     for site, group in group_by_site(isolated):
         is_parted = all(each.state == "partitioned" for each in group)
         subject, href = _subject_and_link(site, group)
@@ -242,32 +244,7 @@ def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         )
 
 
-def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
-    """Yield rollouts that continue only after an operator's command."""
-    for deployment in snapshot.deployments:
-        name = deployment.name
-        if (rollout := snapshot.rollouts.rollouts.get(name)) is None:
-            continue
-        memory = rollout.step.memory
-        what = f"{name} {rollout.scope.version}"
-        badge: Badge = "warning"
-        if memory.phase == "promotable":
-            badge = "new"
-            text = "Promote or abort the rollout."
-            title = f"{what} is running next to revision {rollout.scope.fallback}"
-        elif memory.phase == "paused" and memory.paused:
-            title = f"{what} was paused automatically"
-            text = memory.paused
-        else:
-            continue
-        href = f"/deployments/{name}"
-        covered = frozenset({("rollout-stuck", name)})
-        yield AttentionItem(
-            badge=badge, title=title, href=href, at=memory.since, text=text, covered_alerts=covered
-        )
-
-
-def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[AttentionItem]:
+def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionItem]:
     if devices:
         sites = join_truncated(site for site, _ in group_by_site(devices))
         fingerprints = "their fingerprints" if len(devices) > 1 else "its fingerprint"
@@ -280,34 +257,15 @@ def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[Attention
         )
 
 
-def merge_alerts_into_problems(
-    problems: Iterable[AttentionItem], snapshot: DashboardSnapshot
-) -> tuple[AttentionItem, ...]:
-    """Merge the hub's alerts into the "Needs attention" items, without duplicates, worst first."""
-    items = list(problems)
-    for alert in _alerts(snapshot):
-        if alert.sites and snapshot.maintenance.keys() >= set(alert.sites):
-            continue
-        devices = _devices(alert)
-        keys = {(alert.kind, each) for each in alert.subjects}
-        index = next((i for i, e in enumerate(items) if devices and devices <= e.devices), -1)
-        if any(keys <= each.covered_alerts for each in items):
-            continue
-        if index < 0:
-            items.append(_alert_item(alert, snapshot))
-        else:
-            item = items[index]
-            text = f"{item.text} {_capitalise(alert, alert.text)}.".strip()
-            items[index] = replace(item, text=text)
-    return sort_by_severity(items)
-
-
 def site_notices(
     snapshot: DashboardSnapshot, site: str, devices: Collection[str]
 ) -> Sequence[AttentionItem]:
-    """Return a site's maintenance notice and the alerts for these devices."""
-    items = [_alert_item(e, snapshot) for e in _alerts(snapshot) if _devices(e) & set(devices)]
-    return (*_maintenance(snapshot, site), *sort_by_severity(items))
+    """Return a site's maintenance notice, and the faults and alerts of these devices."""
+    own = (e for e in snapshot.problems if e.subject.node in devices and not e.subject.slot)
+    items = list(_group((each for each in own if each.kind not in STATE_KINDS), snapshot))
+    alerts = (_alert_item(each, snapshot) for each in _other_alerts(snapshot))
+    items += (each for each in alerts if not each.devices.isdisjoint(devices))
+    return (*_maintenance(snapshot, site), *_sort_by_severity(items))
 
 
 def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionItem]:
@@ -323,57 +281,66 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
         )
 
 
-def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
-    down = [each.row for each in snapshot.replicas.values() if each.badge == "down"]
-    shown = {f"{row.deployment}/{name}" for row in down for name in (row.workload, row.replica)}
-    for alert in snapshot.extras.alerts:
-        names = {subject.partition(" at ")[0] for subject in alert.subjects}
-        is_shown = alert.kind in OUTAGE_ALERT_KINDS and names <= shown
-        if alert.kind not in REDUNDANT_ALERT_KINDS and not is_shown:
-            yield alert
-
-
-def _devices(alert: AlertRow) -> set[str]:
-    """Return the names of the devices that an alert affects, such as n1 for "web/web.1 on n1"."""
-    if alert.kind in DEPLOYMENT_ALERT_KINDS | HUB_ALERT_KINDS:
-        return set()
-    return {each.rpartition(" on ")[2] for each in alert.subjects}
+def _group(problems: Iterable[Problem], snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
+    """Yield one item for the problems of a kind in a deployment, with the first one's details."""
+    began = {(e.kind, name): e.began_at for e in snapshot.extras.alerts for name in e.subjects}
+    groups = defaultdict(list)
+    for problem in problems:
+        groups[problem.kind, problem.code, problem.subject.deployment].append(problem)
+    for (kind, _, deployment), group in groups.items():
+        subjects = [each.subject for each in group]
+        at = began.get((kind.alert or "", subjects[0].name), 0.0)
+        if kind.check == "rollouts" and (rollout := snapshot.rollouts.rollouts.get(deployment)):
+            at = rollout.step.memory.since
+        yield AttentionItem(
+            badge=BADGE_BY_KIND.get(kind, "warning"),
+            title=f"{join_truncated(each.name for each in subjects)}: {kind.title}",
+            href=_href(subjects, snapshot),
+            at=at,
+            text=_format_summary(group[0].summary, subjects),
+            advice=_format_advice(group[0].advice),
+            devices=frozenset(each.node for each in subjects if each.node and not each.slot),
+        )
 
 
 def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
-    title, _, more = alert.text.removesuffix(RESOLVING_SUFFIX).partition(": ")
-    if alert.is_resolving:
-        return AttentionItem(
-            badge="busy",
-            title=f"Resolving: {title}",
-            href=_href(alert, snapshot),
-            at=alert.began_at,
-            text="The problem is gone. The alert ends unless it comes back.",
-        )
-    return AttentionItem(
+    subjects = [_alert_subject(alert, name, snapshot) for name in alert.subjects]
+    item = AttentionItem(
         badge="down" if alert.kind in {"workload-down", "hub-write-failed"} else "warning",
-        title=_capitalise(alert, title),
-        href=_href(alert, snapshot),
+        title=f"{join_truncated(alert.subjects)}: {alert.kind.replace('-', ' ')}",
+        href=_href(subjects, snapshot),
         at=alert.began_at,
-        text=as_sentence(more),
+        text=_format_summary(alert.text, subjects),
         advice=_format_advice(alert.advice),
+        devices=frozenset(each.node for each in subjects if each.node),
     )
+    return replace(item, badge="busy", advice="") if alert.is_resolving else item
 
 
-def _capitalise(alert: AlertRow, text: str) -> str:
-    """Capitalise an alert's text, unless it starts with the name of an affected object."""
-    is_name = text.startswith(alert.subjects)
-    return text if is_name else as_sentence(text).removesuffix(".")
+def _alert_subject(alert: AlertRow, name: str, snapshot: DashboardSnapshot) -> Subject:
+    """Look up the device or deployment in a stored subject, such as "web/web.1 on n1"."""
+    device = snapshot.devices.get(name.rpartition(" on ")[2])
+    if device and alert.sites:  # the hub or a deployment may have a device's name, but no site
+        return Subject(name, site=device.site, node=device.name)
+    return Subject(name) if alert.kind in HUB_ALERTS else deployment_subject(name)
 
 
-def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
-    """Return the URL of the page of the one object that an alert is about, or ""."""
-    if alert.count == 1 and alert.kind in DEPLOYMENT_ALERT_KINDS:
-        return f"/deployments/{alert.subjects[0].partition('/')[0]}"
-    known = _devices(alert) & snapshot.devices.keys()
-    if len(known) == 1:
-        return f"/nodes/{known.pop()}"
-    return f"/sites/{alert.sites[0]}" if known and len(alert.sites) == 1 else ""
+def _href(subjects: Sequence[Subject], snapshot: DashboardSnapshot) -> str:
+    """Return the URL of the page that all subjects belong to, or ""."""
+    deployments = {each.deployment for each in subjects}
+    nodes = {each.node for each in subjects}
+    sites = {each.site for each in subjects}
+    if len(deployments) == 1 and deployments <= snapshot.rollouts.fleet.ledger.deployments.keys():
+        return f"/deployments/{deployments.pop()}"
+    if len(nodes) == 1 and all(nodes):
+        return f"/nodes/{nodes.pop()}"
+    return f"/sites/{sites.pop()}" if len(sites) == 1 and all(sites) else ""
+
+
+def _format_summary(summary: str, subjects: Iterable[Subject]) -> str:
+    """Format a summary as a sentence, without capitalising a name."""
+    is_name = summary.startswith(tuple(each.name for each in subjects))
+    return f"{summary.removesuffix('.')}." if is_name else as_sentence(summary)
 
 
 def _format_advice(advice: str) -> str:

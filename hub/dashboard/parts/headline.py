@@ -5,7 +5,7 @@ from math import isinf
 
 from msgspec import Struct
 
-from edge import health_rules
+from edge.health import Kind
 from edge.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
@@ -69,7 +69,8 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
 def _unreachable_headline(snapshot: DashboardSnapshot, devices: Sequence[DeviceSummary]) -> str:
     """Name the sites or count the replicas whose state the hub does not know; "" for none."""
     watched = [e for e in devices if e.site not in snapshot.maintenance]
-    if sites := health_rules.unreachable_sites((each.site, each.state) for each in watched):
+    unreachable = (e.subject.site for e in snapshot.problems if e.kind is Kind.SITE_UNREACHABLE)
+    if sites := [site for site in unreachable if site not in snapshot.maintenance]:
         subject = sites[0] if len(sites) == 1 else f"{len(sites)} sites"
         return f"{subject} {is_or_are(len(sites))} unreachable: power or uplink."
     unknown = sum(each.badge == "offline" for device in watched for each in device.replicas)

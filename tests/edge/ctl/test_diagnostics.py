@@ -1,18 +1,19 @@
 """The findings and advice of `edgectl doctor`."""
 
 import pytest
-from msgspec import structs
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubStorage
 from edge.api.nodes import FactsRow, NodeRow, ReplicaRow
 from edge.ctl import diagnostics
-from edge.ctl.diagnostics import DoctorInput
-from edge.ctl.failover.voter_status import VoterStatus
+from edge.health import FleetRows
 from edge.model import MIB
 from edge.services import site_dns
+from hub.alerts.models import Alert
 from tests.support import builders as a
+from tests.support.health import LOCAL
 
 
 def node(**changes):
@@ -21,14 +22,18 @@ def node(**changes):
     return NodeRow(**{**fields, **changes})
 
 
-HEALTHY = DoctorInput(
-    now=a.NOW,
-    operator="anna",
-    key_ends_at=a.NOW + 300 * a.DAY,
-    certificate_ends_at=a.NOW + 80 * a.DAY,
-    hub_clock=a.NOW + 1,
-    nodes=(node(),),
-)
+HEALTHY = FleetRows(now=a.NOW, ledger=a.empty_ledger(), nodes=(node(),), replicas=())
+DEVICES = {name: a.Device(name) for name in ("n1", "n2", "n3", "n4")}
+
+
+def ledger(*documents):
+    return a.ledger_of((*a.enrolled(*DEVICES.values()), *map(a.signed, documents)))
+
+
+def run_checks(alerts=(), **changes):
+    """Return all findings, with these changes to the fleet's rows or the machine's state."""
+    local = {name: changes.pop(name) for name in LOCAL.__struct_fields__ if name in changes}
+    return diagnostics.run_checks(replace(HEALTHY, **changes), alerts, replace(LOCAL, **local))
 
 
 def replica(**changes):
@@ -38,6 +43,7 @@ def replica(**changes):
         "workload": "web",
         "replica": "web.1",
         "revision": 1,
+        "wanted": 1,
         "node": "n1",
         "site": "home",
         "state": "starting",
@@ -49,13 +55,13 @@ def replica(**changes):
 
 def issues(**changes):
     """Return the warnings and problems of a healthy fleet with these changes."""
-    result = diagnostics.run_checks(structs.replace(HEALTHY, **changes))
+    result = run_checks(**changes)
     return [each for each in result if each.level != "ok"]
 
 
 def test_healthy_fleet_passes_every_check():
     assert issues() == []
-    assert {each.level for each in diagnostics.run_checks(HEALTHY)} == {"ok"}
+    assert {each.level for each in run_checks()} == {"ok"}
 
 
 @pytest.mark.parametrize(
@@ -91,7 +97,7 @@ def test_warns_if_hub_keys_are_not_backed_up():
 def test_names_the_devices_that_do_not_answer_dns(statuses, expected):
     numbered = enumerate(map(site_dns.encode_status, statuses), 1)
     nodes = tuple(node(name=f"n{number}", features=each) for number, each in numbered)
-    results = issues(nodes=nodes, dns_sites=("home",))
+    results = issues(nodes=nodes, ledger=ledger(a.site_settings()))
     assert [(each.level, each.text.split()[2]) for each in results] == expected
     assert issues(nodes=nodes) == []
 
@@ -128,10 +134,10 @@ def test_warns_about_a_site_with_too_many_devices(count, old, text, advice):
         ({"key_ends_at": a.NOW + a.DAY}, "warning", "key"),
         ({"certificate_ends_at": a.NOW + a.DAY}, "warning", "certificate"),
         ({"hub_clock": a.NOW - 3600}, "warning", "clock"),
-        ({"hub_asks_for": "deployment/web"}, "warning", "hub"),
+        ({"recovering": "deployment/web"}, "warning", "hub"),
         ({"broker_problem": "cannot reach it"}, "problem", "broker"),
         ({"documents": ("the hub hides deployment/web",)}, "warning", "documents"),
-        ({"nodes": (node(state="offline"),)}, "warning", "devices"),
+        ({"nodes": (node(state="offline"), node(name="n2"))}, "warning", "devices"),
         ({"nodes": (node(state="pending"),)}, "warning", "devices"),
         ({"nodes": (node(state="dead"),)}, "warning", "devices"),
         ({"nodes": (node(state="partitioned"),)}, "warning", "devices"),
@@ -139,9 +145,8 @@ def test_warns_about_a_site_with_too_many_devices(count, old, text, advice):
         ({"nodes": (node(alarm="two machines, one key"),)}, "problem", "devices"),
         ({"replicas": (replica(),)}, "problem", "replicas"),
         ({"missing_secrets": ("web/token",)}, "problem", "secrets"),
-        ({"voters": (VoterStatus(site="home"),)}, "problem", "voters"),
-        ({"unsealed_secrets": {"web/token": ("n1",)}}, "problem", "secrets"),
-        ({"counters": {"member: not-authorised": 3}}, "warning", "refusals"),
+        ({"undelivered_secrets": {"web/token": ("n1",)}}, "problem", "secrets"),
+        ({"rejections": {"member: not-authorised": 3}}, "warning", "refusals"),
     ],
 )
 def test_every_finding_has_a_level_a_subject_and_advice(changes, level, subject):
@@ -174,26 +179,26 @@ def test_reports_a_full_disk():
 def test_truncates_a_long_list_of_unhealthy_replicas():
     result = issues(replicas=tuple(replica(replica=f"web.{n}") for n in range(9)))
     assert len(result) == diagnostics.MAX_LISTED + 1
-    assert result[-1].text == "and 4 more replicas that are not healthy"
+    assert "web/web.5" in result[-1].text
 
 
 def test_truncates_a_long_list_of_offline_devices():
     nodes = tuple(node(name=f"n{n}", state="offline") for n in range(1, 8))
-    (result,) = issues(nodes=nodes)
-    assert result.text == "n1, n2, n3, n4, n5 and 2 more offline"
+    results = [each for each in issues(nodes=nodes) if each.subject == "devices"]
+    assert len(results) == diagnostics.MAX_LISTED + 1
+    assert "n6, n7" in results[-1].text
 
 
 def test_suggests_uncordon_for_cordoned_devices():
     """A forgotten cordon looks like a fleet without capacity."""
     nodes = tuple(node(name=name, state="cordoned") for name in ("n1", "n2"))
-    (result,) = issues(nodes=nodes)
-    assert result.text == "n1, n2 cordoned"
-    assert result.advice.startswith("edgectl node uncordon n1 n2, when")
+    commands = [each.advice.partition(",")[0] for each in issues(nodes=nodes)]
+    assert commands == ["edgectl node uncordon n1", "edgectl node uncordon n2"]
 
 
 def test_does_not_count_revoked_devices():
     gone = node(name="n2", state="revoked")
-    result = diagnostics.run_checks(structs.replace(HEALTHY, nodes=(node(), gone)))
+    result = run_checks(nodes=(node(), gone))
     assert "1 of 1 are ready" in [each.text for each in result]
 
 
@@ -204,7 +209,7 @@ def test_warns_if_no_device_has_joined():
 
 
 def test_ignores_the_counter_of_dropped_events():
-    assert issues(counters={"event: too-many": 390}) == []
+    assert issues(rejections={"event: too-many": 390}) == []
 
 
 def test_ignores_messages_from_a_revoked_device():
@@ -212,12 +217,12 @@ def test_ignores_messages_from_a_revoked_device():
     late = Event(
         id=2, at=a.NOW, kind="refused", subject="report", text="revoked: n3", cause="revoked"
     )
-    assert issues(counters={"report: revoked": 9}, events=(late,)) == []
+    assert issues(rejections={"report: revoked": 9}, events=(late,)) == []
     first = Event(
         id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged", cause="unsigned"
     )
     counters = {"report: revoked": 9, "member: unsigned": 1}
-    (result,) = issues(counters=counters, events=(first, late))
+    (result,) = issues(rejections=counters, events=(first, late))
     assert (
         result.text
         == "1 message rejected since the hub started (member: unsigned), the last: unsigned: forged"
@@ -238,9 +243,9 @@ def test_reports_an_unscheduled_replica_without_a_device():
     assert "add a suitable device" in result.advice
 
 
-def test_uses_the_command_in_a_replicas_reason_as_advice():
-    text = "cannot fetch web: log in with `edgectl registry login quay.io`"
-    (result,) = issues(replicas=(replica(reason=text),))
+def test_uses_the_command_in_a_replicas_conditions_as_advice():
+    advice = conditions.advise("edgectl registry login quay.io")
+    (result,) = issues(replicas=(replica(conditions=(advice,)),))
     assert result.advice == "edgectl registry login quay.io"
 
 
@@ -263,7 +268,7 @@ def test_does_not_quote_a_rejection_that_the_hub_did_not_count():
             at=a.NOW, kind="refused", subject="report", text="outdated: unrelated", cause="outdated"
         ),
     )
-    (result,) = issues(counters={"member: unsigned": 2}, events=events)
+    (result,) = issues(rejections={"member: unsigned": 2}, events=events)
     assert "unrelated" not in result.text
 
 
@@ -271,33 +276,42 @@ def test_quotes_the_last_rejection():
     event = Event(
         id=1, at=a.NOW, kind="refused", subject="member", text="unsigned: forged", cause="unsigned"
     )
-    (result,) = issues(counters={"member: unsigned": 2}, events=(event,))
+    (result,) = issues(rejections={"member: unsigned": 2}, events=(event,))
     assert (
         result.text == "2 messages rejected since the hub started (member: unsigned), "
         "the last: unsigned: forged"
     )
 
 
-def voters(**changes):
-    """Return the issues of a site whose voters are n1, n2 and n3."""
-    fields = {"version": 1, "voters": ("n1", "n2", "n3"), "majority": 2, **changes}
-    nodes = tuple(node(name=name) for name in ("n1", "n2"))
-    return issues(voters=(VoterStatus(site="home", **fields),), nodes=nodes)
+def voters(*names, revoked=()):
+    """Return the issues of a site with these voters, at which n1 and n2 are online."""
+    known = ledger(a.voters(*(DEVICES[name] for name in names)), a.revocation(devices=revoked))
+    return issues(ledger=known, nodes=(node(), node(name="n2")))
+
+
+def test_only_a_site_with_strict_replicas_needs_voters():
+    known = ledger(a.deployment(workloads=(a.workload(failover="strict"),)))
+    rows = (replica(healthy=True), replica(healthy=True, deployment="other", site="away"))
+    (result,) = issues(ledger=known, replicas=rows)
+    assert (result.level, result.subject) == ("problem", "voters")
+    assert result.advice.startswith("edgectl site voters home")
+    assert not issues(ledger=known, replicas=rows, unverified_documents={"voters/home"})
 
 
 def test_accepts_an_offline_minority_of_voters():
-    assert voters() == []
+    assert voters("n1", "n2", "n3") == []
 
 
 def test_warns_if_too_few_voters_are_online_for_a_lease():
-    (result,) = voters(voters=("n2", "n3", "n4"))
+    (result,) = voters("n2", "n3", "n4")
     assert result.text == "site home: n3, n4 unreachable; quorum needs 2"
 
 
 def test_suggests_removing_a_voter_that_left_the_site():
     """The voter is identified by its id, because it no longer has a name."""
-    (result,) = voters(voters=("n1", "n2", "d-9"), gone=("d-9",))
-    assert result.advice == "edgectl site voters home --remove d-9"
+    gone = DEVICES["n3"].id
+    (result,) = voters("n1", "n2", "n3", revoked=(gone,))
+    assert result.advice == f"edgectl site voters home --remove {gone}"
 
 
 def test_warns_if_a_deployments_next_revision_would_be_refused():
@@ -314,7 +328,7 @@ def test_includes_hub_alerts_and_maintenance_windows():
     assert result.text == "n1 is dead, since 2027-01-15 08:00:00"
     assert result.advice == "look"
     assert len(issues(alerts=(item,) * 50)) == 6
-    (quiet,) = issues(maintenance={"home": a.NOW + 60})
+    (quiet,) = issues(ledger=ledger(a.maintenance()))
     assert quiet.advice == "edgectl maintenance home --end"
 
 
@@ -323,7 +337,7 @@ def test_reports_a_broker_without_mqtt_5_until_the_hub_connects():
     old = Event(at=a.NOW, kind="disconnected", subject="broker", text="", cause="no-mqtt5")
     new = Event(at=a.NOW, kind="connected", subject="broker", text="publishing")
     for events, level in (((old,), "problem"), ((old, new), "ok")):
-        result = diagnostics.run_checks(replace(HEALTHY, events=events))
+        result = run_checks(events=events)
         assert [each.level for each in result if each.subject == "broker"] == [level]
 
 
@@ -347,7 +361,6 @@ def test_reports_the_hubs_storage(free, error, levels):
 
 
 def test_is_quiet_about_an_outage_alert_that_outlasts_its_cause():
-    alert = AlertRow(id="a", kind="workload-down", text="down", began_at=1, subjects=("web/web",))
-    assert issues(alerts=(alert,)) == []
-    per_device = a.deployment(workloads=(a.workload(replicas=0, every="role=gate"),))
-    assert issues(alerts=(alert,), deployments={"web": per_device})
+    alert = Alert(id="a", kind="workload-down", text="down", began_at=1, joined_at=1)
+    assert issues(alerts=(alert.row,))
+    assert not issues(alerts=(replace(alert, is_resolving=True).row,))

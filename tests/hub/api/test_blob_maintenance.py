@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from edge import health_rules
 from edge.api.blobs import FOLLOWER_LOGIN, FollowerReport
 from edge.blobs import hub_client
 from edge.blobs.image_index import sha256_digest
@@ -21,7 +20,7 @@ from hub.blobs.retention import ImageReference
 from hub.blobs.scrub import ScrubSchedule
 from hub.blobs.store import BlobStore
 from hub.fleet.revisions import HISTORY_LIMIT
-from tests.support import builders, offline_hub
+from tests.support import builders, health, offline_hub
 from tests.support.blob_hub import blob_hub, deployment, download, layer, noise, push
 from tests.support.builders import Device
 
@@ -39,6 +38,11 @@ def collect(hub, *periods, collector=None):
     hub.run(collector.collect(hub.writer.state, pytest.fail))
     for each in periods:
         collector.sweep(each)
+
+
+def missing_images(hub):
+    problems = health.detected(health.hub(), "image-missing", image_store=describe(hub))
+    return [each.subject for each in problems]
 
 
 def describe(hub, scope=""):
@@ -114,12 +118,12 @@ def test_a_damaged_file_counts_as_missing_until_it_is_pushed_again(hub, damage):
     content[len(content) // 2] ^= 1
     path.write_bytes(content[:100] if damage == "truncate" else content)
     assert not hub.operator().query([image_id], verify=True).images
-    assert list(health_rules.check_missing_images(describe(hub))) == [image_id]
+    assert missing_images(hub) == [image_id[7:19]]
     collect(hub, DAY)
     assert bool(store.find_blob(sha256_digest(blob))) == (damage == "index")
     push(hub.operator(), blob)
     download(hub.device(N1), image_id, blob)
-    assert not health_rules.check_missing_images(describe(hub))
+    assert not missing_images(hub)
 
 
 def test_every_file_is_verified_in_turn_and_a_downloaded_one_sooner(hub):

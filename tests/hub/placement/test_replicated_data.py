@@ -5,18 +5,16 @@ from msgspec import convert
 
 from edge import placement
 from edge.api.nodes import DataStatusRow
-from edge.ctl import diagnostics
 from edge.ctl.fleet import device_rows
 from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, Replicate
 from edge.rollout.shapes import Rollout, Wave
-from hub.alerts import rules
-from hub.alerts.inputs import AlertInput
 from hub.api import rows
 from tests.support import builders
 from tests.support.builders import NOW, Device, signed
 from tests.support.fleets import received_report
+from tests.support.health import api_rows, detected, doctor_findings
 from tests.support.stateful import Fleet, database
 
 DB, REDIS, WEB = "notes/db.1", "notes/redis.1", "notes/web.1"
@@ -76,23 +74,16 @@ class Site(Fleet):
         return row
 
     def alerts(self):
-        problems = rules.evaluate_alert_rules(AlertInput(view=self.state.view(NOW), now=NOW))
+        problems = detected(self.state, now=NOW)
         return {each.kind: each for each in problems}
 
     def findings(self, subject):
         view = self.state.view(NOW)
         nodes = tuple(rows.node_row(view, each) for each in view.statuses.values())
         replicas = rows.replica_rows(view)
-        state = diagnostics.DoctorInput(
-            now=NOW,
-            operator="anna",
-            key_ends_at=None,
-            nodes=nodes,
-            replicas=replicas,
-            deployments=view.ledger.deployments,
-            left_behind=device_rows.volumes_of_moved_replicas(nodes, replicas, view.ledger),
-        )
-        return [each for each in diagnostics.run_checks(state) if each.subject == subject]
+        left_behind = device_rows.volumes_of_moved_replicas(nodes, replicas, view.ledger)
+        findings = doctor_findings(api_rows(self.state, left_behind=left_behind))
+        return [each for each in findings if each.subject == subject]
 
     def _report(self):
         for name, device in self.devices.items():

@@ -4,9 +4,11 @@ import pytest
 from msgspec import structs
 
 from edge.api.nodes import DeviceProblemRow, NodeRow
-from edge.ctl import diagnostics
 from edge.ctl.fleet import overview
+from edge.health import FleetRows
 from node.device.problems import DeviceProblems
+from tests.support.builders import empty_ledger
+from tests.support.health import doctor_findings
 
 
 def test_only_a_change_causes_a_report():
@@ -26,6 +28,6 @@ def test_doctor_and_status_show_a_problem(is_limitation, level):
     problems.report("nftables", "nft fails", "install it", is_limitation=is_limitation)
     rows = tuple(DeviceProblemRow(**structs.asdict(each)) for each in problems.current())
     nodes = (NodeRow(name="n1", id="1", site="lab", labels={}, state="ready", problems=rows),)
-    fleet = diagnostics.DoctorInput(now=0, operator="op", key_ends_at=1e9, nodes=nodes)
-    assert [e.level for e in diagnostics.run_checks(fleet) if "nft fails" in e.text] == [level]
-    assert overview.summarise(overview.FleetSnapshot(fleet="f", nodes=nodes)).ok == is_limitation
+    fleet = FleetRows(now=0, ledger=empty_ledger(), nodes=nodes, replicas=())
+    assert [e.level for e in doctor_findings(fleet) if "nft fails" in e.text] == [level]
+    assert overview.summarise(fleet, ()).ok == is_limitation

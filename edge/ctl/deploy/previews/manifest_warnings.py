@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from edge import rotation_status
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
@@ -12,7 +13,7 @@ from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, unverified
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import handover, rotation
+from edge.ctl.secrets import handover
 
 
 def add_manifest_warnings(
@@ -39,7 +40,7 @@ def _warnings(
     yield from handover.describe(fleet, draft.deployment, rows.replicas)
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
-    progress = rotation.rotation_progress(request.name, rows.replicas)
+    progress = rotation_status.rotation_progress(request.name, rows.replicas)
     if progress.failed and not draft.changed_secrets:
         yield f"{progress.summary}; run {progress.advice}"
     yield from hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)

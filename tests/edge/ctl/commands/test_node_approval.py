@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import trust
-from edge.ctl.commands import doctor
+from edge.ctl import health_rows
 from edge.ctl.hub.api import HubClient
 from edge.trust import approvals
 from tests.edge.ctl.commands import test_move
@@ -52,6 +52,6 @@ def test_status_fetches_the_devices_once_although_an_operator_was_removed(site, 
         return listing(hub, prefix)
 
     monkeypatch.setattr(HubClient, "list_signed_documents", record_prefix)
-    monkeypatch.setattr(doctor, "_broker_problem", lambda _: "")  # this hub has no broker
+    monkeypatch.setattr(health_rows, "_broker_problem", lambda _: "")  # this hub has no broker
     site.run("status")
     assert prefixes.count("member/") == prefixes.count("control/") == 1

@@ -4,15 +4,14 @@ import json
 
 import pytest
 
-from edge.ctl.commands import doctor
+from edge.ctl import health_rows
 from edge.ctl.waiting import watch
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from edge.rollout.shapes import Rollout, Wave
-from hub.alerts import rules
-from hub.alerts.inputs import AlertInput
 from hub.fleet.devices import DevicePresence
 from tests.support import builders, scripted_site
+from tests.support.health import detected
 from tests.support.scripted_site import COPY, DB, DEVICES, LISTED, data_status, db
 
 pytestmark = pytest.mark.long
@@ -128,13 +127,13 @@ def test_reattach_after_a_rollback(site):
 
 @pytest.mark.parametrize("action", ["pause", "abort"])
 def test_lag_is_reported_for_the_running_replica_only(site, action, monkeypatch):
-    monkeypatch.setattr(doctor, "_broker_problem", lambda _: "")  # this hub has no broker
+    monkeypatch.setattr(health_rows, "_broker_problem", lambda _: "")  # this hub has no broker
     deploy(site)
     rename(site, action)
     if action == "abort":
         site.report("n2", data=[data_status(slots=("shop/pos.1",), volumes=("sales",))])
     now = site.hub.clock()
-    alerts = rules.evaluate_alert_rules(AlertInput(view=site.hub.writer.state.view(now), now=now))
+    alerts = detected(site.hub.writer.state, now=now)
     assert [each.subject for each in alerts if each.kind == "replication-lag"] == [DB]
     site.run("doctor -o json")
     (finding,) = (each for each in json.loads(site.out) if each["subject"] == "replication")

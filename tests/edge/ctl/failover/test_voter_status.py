@@ -1,6 +1,6 @@
 """The status of a site's voters, and when they may change again."""
 
-from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.nodes import NodeRow
 from edge.ctl.failover import voter_status
 from edge.documents import Scope
 from tests.support import builders as a
@@ -104,17 +104,6 @@ def test_voter_names_include_those_about_to_be_signed():
     begun = {"away": (N3.id,), "home": (N2.id,)}
     result = voter_status.voter_names(ledger(a.voters(N1)), ("home", "away", "moon"), begun)
     assert result == {"away": ("n3",), "home": ("n1",)}
-
-
-def test_sites_with_strict_replicas_or_voters_need_voters():
-    strict = a.deployment(workloads=(a.workload("web", failover="strict"),))
-    fields = {"replica": "web.1", "revision": 1, "node": "n1", "state": "running"}
-    rows = [
-        ReplicaRow(deployment=name, workload="web", site=name, healthy=True, **fields)
-        for name in ("web", "other")
-    ]
-    known = ledger(a.voters(N1), strict)
-    assert voter_status.sites_needing_voters(known, rows) == ("home", "web")
 
 
 def without_n3(*named):

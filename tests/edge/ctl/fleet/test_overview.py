@@ -2,17 +2,17 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.api.deployments import DeploymentRow, RolloutRow, UnitRow
+from edge.api.deployments import RolloutRow, UnitRow, UnplacedRow
 from edge.api.hub import Event
 from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
-from edge.ctl import diagnostics
 from edge.ctl.fleet import overview
-from edge.ctl.fleet.overview import FleetSnapshot
+from edge.documents import Maintenance
+from edge.health import FleetRows
 from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders as a
+from tests.support.health import doctor_findings
 
 NODE = NodeRow(name="n1", id="d-1", site="a", labels={}, state="ready")
-ROW = DeploymentRow(name="web", version=1, expected=1, healthy=1)
 REPLICA = ReplicaRow(
     deployment="web",
     workload="web",
@@ -28,23 +28,25 @@ REPLICA = ReplicaRow(
 ALERT = AlertRow(id="1", kind="disk", text="a disk is full " * 20, began_at=1.0)
 DISCONNECTED = Event(at=1.0, kind="disconnected", subject="broker", text="timed out")
 LEFT_BEHIND = LeftBehindVolume(volume="data", node="n1", slot="web/web.1", runs_on="n2")
-HEALTHY = FleetSnapshot(
-    fleet="shop",
-    verified={"web": a.deployment()},
+UNMATCHED = {"web": [UnplacedRow(workload="db")]}
+HEALTHY = FleetRows(
+    now=a.NOW,
+    ledger=a.empty_ledger(deployments={"web": a.deployment()}),
     nodes=[NODE],
-    deployments=[ROW],
+    hub_revisions={"web": 1},
     replicas=[REPLICA],
     rollouts=[RolloutRow(name="web", version=1)],
 )
 
 
-def summarise(**changes):
-    return overview.summarise(replace(HEALTHY, **changes))
+def summarise(verified=HEALTHY.ledger.deployments, alerts=(), silenced_sites=(), **changes):
+    windows = {site: a.maintenance(site=site) for site in silenced_sites}
+    ledger = a.empty_ledger(deployments=verified, others={Maintenance: windows})
+    return overview.summarise(replace(HEALTHY, ledger=ledger, **changes), alerts)
 
 
-def findings(**state):
-    doctor_input = diagnostics.DoctorInput(now=1.0, operator="ann", key_ends_at=None, **state)
-    return diagnostics.run_checks(doctor_input)
+def findings(**changes):
+    return doctor_findings(replace(HEALTHY, **changes))
 
 
 def with_workloads(*workloads, **changes):
@@ -65,14 +67,14 @@ def test_a_healthy_fleet_is_ok():
         {"replicas": [replace(REPLICA, healthy=False)]},
         {"replicas": [replace(REPLICA, healthy=False), replace(REPLICA, node="n2", wanted=0)]},
         {"replicas": [replace(REPLICA, job=JobRow(outcome="failed"))]},
-        {"deployments": [replace(ROW, unplaced=1)]},
-        {"deployments": []},
+        {"unplaced": UNMATCHED},
+        {"hub_revisions": {}},
         {"verified": {}},
         {"verified": {"web": a.deployment(version=2)}},
         {"rollouts": [RolloutRow(name="web", version=1, phase="failed")]},
         {"rollouts": [RolloutRow(name="web", version=1, phase="paused")]},
         {"alerts": [ALERT]},
-        {"is_hub_recovering": True},
+        {"recovering": "deployment/web"},
     ],
 )
 def test_any_single_problem_needs_attention(changes):
@@ -93,8 +95,7 @@ def test_zero_replicas_read_as_stopped():
 
 @pytest.mark.parametrize("other", [a.workload("db"), a.workload("db", every="*")])
 def test_a_deployment_with_a_workload_that_should_run_is_not_stopped(other):
-    unplaced = [replace(ROW, unplaced=1)]
-    result = with_workloads(a.workload(replicas=0), other, replicas=[], deployments=unplaced)
+    result = with_workloads(a.workload(replicas=0), other, replicas=[], unplaced=UNMATCHED)
     assert result.deployments[0].state == "down"
 
 
@@ -112,11 +113,11 @@ def test_an_update_of_all_replicas_at_once_is_a_rollout():
         ({"events": (DISCONNECTED, replace(DISCONNECTED, kind="connected"))}, True, False),
         ({"left_behind": (LEFT_BEHIND,)}, False, False),
         ({"missing_secrets": ("web/key",)}, False, False),
-        ({"unsealed_secrets": {"web/key": ("n1",)}}, False, False),
+        ({"undelivered_secrets": {"web/key": ("n1",)}}, False, False),
     ],
 )
 def test_the_problems_that_doctor_finds_need_attention(state, is_ok, is_stale):
-    result = summarise(findings=findings(**state))
+    result = summarise(**state)
     assert (result.ok, result.stale) == (is_ok, is_stale)
     assert ("stale" in overview.format_overview(result, 80)) == is_stale
 
@@ -127,12 +128,15 @@ def test_a_large_fleet_fits_one_screen_with_its_problems_first(state):
     result = summarise(
         nodes=[replace(NODE, name=f"n{n}", state=NODE_STATES[n % 12]) for n in range(2400)],
         verified={name: a.deployment(name) for name in names},
-        deployments=[replace(ROW, name=name) for name in names],
-        replicas=[replace(REPLICA, deployment=name, healthy=name != "app99") for name in names],
+        hub_revisions=dict.fromkeys(names, 1),
+        replicas=[
+            replace(REPLICA, deployment=name, slot=f"{name}/web.1", healthy=name != "app99")
+            for name in names
+        ],
         rollouts=[RolloutRow(name=name, version=1, phase="rolling") for name in names],
         alerts=[ALERT] * 50,
         silenced_sites=names,
-        findings=findings(**state),
+        **state,
     )
     text = overview.format_overview(result, 80)
     assert sum(-(-len(line) // 80) for line in text.splitlines()) <= 24
@@ -155,6 +159,9 @@ def test_resolving_alert_is_not_called_active():
 
 @pytest.mark.parametrize(("other", "count"), [("offline", 1), ("revoked", 1), ("ready", 0)])
 def test_names_a_site_without_a_reachable_device(other, count):
-    north = [replace(NODE, site="north", state=state) for state in ("offline", other)]
+    north = [
+        replace(NODE, name=name, site="north", state=state)
+        for name, state in (("n2", "offline"), ("n3", other))
+    ]
     problems = summarise(nodes=[NODE, *north]).problems
     assert [each.name for each in problems] == ["site north"] * count

@@ -4,18 +4,18 @@ from typing import Any
 
 import pytest
 
+from edge import rotation_status
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
-from edge.ctl import diagnostics
-from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.secrets import rotation
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.deploy import DeploymentRows, Rotation, deploy_steps
 from edge.ctl.waiting.operation import Steps
+from edge.health import FleetRows
 from node.rollout.secret_rotation import SecretPin, SecretRotation
 from tests.support import builders as a
+from tests.support.health import doctor_findings
 from tests.support.rollout_samples import proved, rollout_view
 
 
@@ -56,8 +56,8 @@ def test_wait_succeeds_only_if_the_online_replicas_are_healthy_with_the_value(ro
     ("state", "levels"), [("current", []), ("waiting", ["warning"]), ("failed", ["problem"])]
 )
 def test_doctor_reports_an_unfinished_rotation(state, levels):
-    fleet = DoctorInput(now=a.NOW, operator="anna", key_ends_at=None, replicas=(row(state),))
-    assert [e.level for e in diagnostics.run_checks(fleet) if e.subject == "secrets"] == levels
+    fleet = FleetRows(now=a.NOW, ledger=a.empty_ledger(), nodes=(), replicas=(row(state),))
+    assert [e.level for e in doctor_findings(fleet) if e.subject == "secrets"] == levels
 
 
 def test_ps_shows_why_a_healthy_replica_has_the_old_value():
@@ -68,14 +68,18 @@ def test_effects_name_only_the_replicas_that_use_the_secret():
     workloads = (a.workload("web", secrets={"pw": "$PW"}), a.workload("db", secrets={"x": "$X"}))
     deployment = a.deployment(workloads=workloads)
     rows = (row("current"), row("current", 2, workload="db"))
-    (line,) = rotation.describe_effects(deployment, rotation.replicas_using(deployment, "pw", rows))
+    (line,) = rotation_status.describe_effects(
+        deployment, rotation_status.replicas_using(deployment, "pw", rows)
+    )
     assert ("web.1" in line, "web.2" in line) == (True, False)
 
 
 def test_advice_names_the_secret_that_failed():
     pins = {"web/web.1": SecretPin(versions={"web/pw": 1}, target={"web/pw": 2}, problem="a: b/c")}
     status = SecretRotation(pins=pins).annotate(a.status("web/web.1"), {"web/pw": 2})
-    advice = rotation.rotation_progress("web", [row("failed", reason=status.reason)]).advice
+    advice = rotation_status.rotation_progress(
+        "web", [row("failed", conditions=status.conditions)]
+    ).advice
     assert advice.startswith("edgectl secret set web/pw ")
 
 
@@ -83,7 +87,9 @@ def test_advice_names_the_secret_that_failed():
 def test_only_several_replicas_take_turns(count):
     workload = a.workload("web", secrets={"pw": "$PW"})
     deployment = a.deployment(workloads=(workload,), rollout=a.rollout())
-    (line,) = rotation.describe_effects(deployment, [row("current", n) for n in range(count)])
+    (line,) = rotation_status.describe_effects(
+        deployment, [row("current", n) for n in range(count)]
+    )
     assert ("in turn" in line) == (count > 1)
 
 

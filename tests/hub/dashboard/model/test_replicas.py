@@ -3,8 +3,10 @@ from typing import Any
 import pytest
 
 from edge.api.nodes import ReplicaRow
+from edge.health import FleetRows, find_problems
 from hub.dashboard.model import replicas
 from hub.dashboard.model.replicas import ReplicaSummary
+from tests.support.builders import empty_ledger
 
 
 def row(node: str = "n1", **changes: Any) -> ReplicaRow:
@@ -26,7 +28,8 @@ def row(node: str = "n1", **changes: Any) -> ReplicaRow:
 
 def summarise(*rows: ReplicaRow, **states: str) -> ReplicaSummary:
     """Return the summary of the slot."""
-    (only,) = replicas.summarise_replicas(rows, states).values()
+    problems = find_problems(FleetRows(now=0, ledger=empty_ledger(), nodes=(), replicas=rows))
+    (only,) = replicas.summarise_replicas(rows, states, problems).values()
     return only
 
 
@@ -70,13 +73,13 @@ def test_moved_slot_is_shown_where_it_serves() -> None:
 
 
 def test_unassigned_replica_is_hidden() -> None:
-    assert replicas.summarise_replicas([row(wanted=0)], {}) == {}
+    assert replicas.summarise_replicas([row(wanted=0)], {}, ()) == {}
 
 
 def test_replica_of_a_pending_device_is_not_missing() -> None:
     """The device may run nothing until it is approved."""
     waits = row("", replica="web@n9", slot="web/web@n9", healthy=False, state="waiting")
-    assert replicas.summarise_replicas([waits], {"n9": "pending"}) == {}
+    assert replicas.summarise_replicas([waits], {"n9": "pending"}, ()) == {}
     assert summarise(waits, n9="cordoned").badge == "down"
 
 

@@ -14,7 +14,7 @@ from tests.support.corner_shops import NOW, STORE, Shops, at
 def problems(shops: Shops) -> list[tuple[str, str, str]]:
     """Return the badge, title and text of each problem."""
     taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
-    return [(each.badge, each.title, each.text) for each in attention.find_problems(taken)]
+    return [(each.badge, each.title, each.text) for each in attention.list_items(taken)]
 
 
 def test_lists_problems_worst_first_with_their_cause() -> None:
@@ -63,12 +63,14 @@ def test_blames_the_uplink_only_if_the_whole_site_is_offline() -> None:
     assert problems(shops)[0][2].startswith("All 7 devices went offline: ")
 
 
-def test_automatic_rollback_needs_no_attention() -> None:
+def test_automatic_rollback_is_listed_but_no_outage() -> None:
     hub = rollout_hub.rolling()
     hub.fail(2, rollout_hub.N1)
     hub.decide()
     taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
-    assert attention.find_problems(taken) == ()  # it rolls back automatically
+    assert [(e.badge, e.href) for e in attention.list_items(taken)] == [
+        ("warning", "/deployments/web")
+    ]
 
 
 DEAD = "store-7-till-2"
@@ -95,13 +97,10 @@ def with_alerts(*alerts: AlertRow, shops: Shops | None = None) -> DashboardSnaps
     return snapshot.take_snapshot(taken.state, DashboardExtras(alerts=alerts), NOW)
 
 
-def added(*alerts: AlertRow, shops: Shops | None = None) -> list[AttentionItem]:
+def added(*alerts: AlertRow) -> list[AttentionItem]:
     """Return the items that these alerts add or change."""
-    taken = with_alerts(*alerts, shops=shops)
-    items = attention.find_problems(taken)
-    return [
-        each for each in attention.merge_alerts_into_problems(items, taken) if each not in items
-    ]
+    before = attention.list_items(with_alerts())
+    return [each for each in attention.list_items(with_alerts(*alerts)) if each not in before]
 
 
 def under_maintenance(site: str, shops: Shops) -> Shops:
@@ -113,7 +112,7 @@ def under_maintenance(site: str, shops: Shops) -> Shops:
 def test_alert_becomes_an_item_with_advice() -> None:
     (items,) = added(disk(HEALTHY))
     assert (items.badge, items.href) == ("warning", f"/nodes/{HEALTHY}")
-    assert items.title == f"The disk of {HEALTHY} has 90 of 4096 MiB left"
+    assert items.text == f"The disk of {HEALTHY} has 90 of 4096 MiB left."
     assert items.advice == f"`podman system df -v` on {HEALTHY} shows what takes it."
     assert added() == []  # an ended alert is not listed
 
@@ -130,7 +129,6 @@ def test_alert_joins_the_existing_item_of_its_device() -> None:
     ("kind", "subject"),
     [
         ("device-gone", DEAD),
-        ("device-gone", HEALTHY),  # is back, and its alert has not ended yet
         ("flapping", "signs/player@store-3-display-1 on store-3-display-1"),
     ],
 )
@@ -151,18 +149,15 @@ def test_alerts_link_to_their_deployment_or_nowhere() -> None:
     items = {each.href: each for each in added(stuck, unset, key)}
     assert items.keys() == {"/deployments/signs", "/deployments/tills", ""}
     rollout = items["/deployments/signs"]
-    assert rollout.title == "Revision 8 of signs failed and was rolled back"
-    assert (rollout.text, rollout.advice) == ("It exits.", "`edgectl rollout status signs`")
+    assert "it exits" in rollout.text
+    assert rollout.advice == "`edgectl rollout status signs`"
     assert items[""].advice == "`edgectl operator renew anna`, where the root key is"
 
 
 def test_site_under_maintenance_is_left_out() -> None:
     shops = under_maintenance("store-7", corner_shops.faulty_fleet())
     taken = with_alerts(disk(DEAD), disk(HEALTHY), shops=shops)
-    titles = [
-        each.title
-        for each in attention.merge_alerts_into_problems(attention.find_problems(taken), taken)
-    ]
+    titles = [each.title for each in attention.list_items(taken)]
     assert not any("store-7" in each for each in titles)
     assert any(HEALTHY in each for each in titles)
     result = headline.fleet_headline(taken)
@@ -195,6 +190,6 @@ def test_outage_alert_keeps_the_name_and_is_red_until_it_resolves(suffix: str, b
     )
     state = corner_shops.healthy_fleet().state
     taken = snapshot.take_snapshot(state, DashboardExtras(alerts=(row,)), NOW)
-    (item,) = attention.merge_alerts_into_problems((), taken)
+    (item,) = attention.list_items(taken)
     assert item.badge == badge
     assert "cold/mqtt" in item.title

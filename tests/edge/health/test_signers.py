@@ -3,11 +3,13 @@
 import pytest
 
 from edge.model import Held
-from hub.alerts.signing_key_rules import check_lapsed_signers, check_restricted_keys
-from tests.hub.alerts.test_device_rules import findings, hub
 from tests.support import builders
 from tests.support.builders import DAY, NOW, signed
 from tests.support.deploy_keys import CI, granted, key_list, release
+from tests.support.health import (
+    detected,
+    hub,
+)
 
 
 @pytest.mark.parametrize(
@@ -22,20 +24,20 @@ from tests.support.deploy_keys import CI, granted, key_list, release
 def test_reports_expiring_keys_and_releases_that_new_devices_would_reject(change, subjects):
     released = signed(key_list()), signed(granted()), signed(release(granted()), CI)
     state = hub(*released, signed(key_list(2, **change)))
-    problems = *findings(check_restricted_keys, state), *findings(check_lapsed_signers, state)
+    problems = detected(state, "certificate-ending")
     assert [each.subject for each in problems] == subjects
 
 
 def test_reports_the_documents_of_a_removed_operator():
     documents = signed(builders.deployment()), signed(builders.revocation())
-    assert not findings(check_lapsed_signers, hub(*documents))
+    assert not detected(hub(*documents), "certificate-ending")
     successor = builders.operator("next")
     state = hub(*documents, signed(builders.trusted(2, operators=(successor,))))
-    subjects = [each.subject for each in findings(check_lapsed_signers, state)]
+    subjects = [each.subject for each in detected(state, "certificate-ending")]
     assert subjects == [
-        "revision of web",
         f"devices of {builders.operator().name}",
         "revocation list",
+        "revision of web",
     ]
 
 
@@ -47,5 +49,5 @@ def test_reports_a_deletion_that_a_device_would_reject(version, is_missed):
         stream="deployment/web", version=version, digest=builders.digest(builders.deployment())
     )
     state.add_device_report(builders.report(builders.Device("n1"), 9, held=(held,)), NOW, None)
-    subjects = [each.subject for each in findings(check_lapsed_signers, state)]
+    subjects = [each.subject for each in detected(state, "certificate-ending")]
     assert ("deletion of web" in subjects) == is_missed

@@ -12,8 +12,7 @@ from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Busy
 from edge.rollout.shapes import Window
 from edge.upgrades import releases
-from hub.alerts import lifecycle, rules, upgrade_rules
-from hub.alerts.inputs import AlertInput
+from hub.alerts import lifecycle
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert
 from hub.api import rows
@@ -25,11 +24,17 @@ from hub.integrations import metrics
 from hub.integrations.exposition import MetricsPage
 from hub.store.state import HubState
 from hub.upgrades.attempts import BOOT_MARGIN
-from hub.upgrades.models import UpgradePlan
-from tests.hub.alerts.test_device_rules import N1, N2, disconnect, hub, received_report
 from tests.hub.integrations.test_metrics import samples
 from tests.support import builders
 from tests.support.builders import NOW, signed
+from tests.support.fleets import received_report
+from tests.support.health import (
+    N1,
+    N2,
+    detected,
+    disconnect,
+    hub,
+)
 
 DEADLINE = builders.rollout().progress_deadline + BOOT_MARGIN
 
@@ -46,9 +51,8 @@ def alerts(*steps: tuple[HubState, float]) -> dict[str, Alert]:
     """Evaluate at each offset from NOW, and return the open alerts about n1 by kind."""
     current = AlertState()
     for state, offset in steps:
-        view, now = state.view(NOW + offset), NOW + offset
-        inputs = AlertInput(view=view, now=now, upgrade=state.plan_upgrade(view.statuses, now))
-        current = lifecycle.update_alerts(current, rules.evaluate_alert_rules(inputs), now)
+        now = NOW + offset
+        current = lifecycle.update_alerts(current, detected(state, now=now), now)
     return {each.kind: each for each in current.alerts.open if "n1" in each.subjects}
 
 
@@ -103,9 +107,8 @@ def test_waiting_for_the_maintenance_window_raises_no_alert() -> None:
 @pytest.mark.parametrize(("rebooting", "count"), [({"n1"}, 1), ({"n2"}, 0)])
 def test_ready_device_counts_as_kept_waiting_only_on_its_turn(rebooting, count) -> None:
     row = UpgradeDeviceRow(name="n1", state="ready", reason="moving the gateway")
-    plan = UpgradePlan(progress=UpgradeProgress(devices=(row,)), rebooting=frozenset(rebooting))
-    inputs = AlertInput(view=upgrading("ready").view(NOW), now=NOW, upgrade=plan)
-    assert len(list(upgrade_rules.check_upgrades(inputs))) == count
+    plan = {"upgrade": UpgradeProgress(devices=(row,)), "next_to_reboot": rebooting}
+    assert len(detected(upgrading("ready"), "upgrade-stuck", **plan)) == count
 
 
 def test_device_under_a_permit_raises_no_alert_until_its_deadline() -> None:

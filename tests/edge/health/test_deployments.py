@@ -5,21 +5,28 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from edge.ctl import diagnostics
+from edge import conditions
 from edge.ctl.output import tables
-from edge.model import Neighbour, Run
+from edge.documents import schemas
+from edge.model import Run
 from edge.model.jobs import JobStatus
 from edge.runs import schedule
 from edge.units import DAY, HOUR
-from hub.alerts import rules
-from hub.alerts.inputs import AlertInput
 from hub.api import rows
 from hub.store.state import HubState
-from tests.edge.ctl.test_diagnostics import HEALTHY
-from tests.hub.alerts.test_device_rules import N1, N2, disconnect, hub
 from tests.support import builders
 from tests.support.builders import NOW, signed
 from tests.support.fleets import received_report
+from tests.support.health import (
+    N1,
+    N2,
+    api_rows,
+    detected,
+    disconnect,
+    doctor_findings,
+    hub,
+    kill_n1,
+)
 
 SLOT = "web/web.1"
 KINDS = {"workload-down", "replica-unhealthy", "job-failed", "job-missed", "log-forwarding-failed"}
@@ -31,13 +38,10 @@ def fleet(status: dict[str, Any] | None, **workload: Any) -> HubState:
     """Return a hub with one workload, for which n1 reports ``status``."""
     deployment = builders.deployment(workloads=(builders.workload(**workload),), issued_at=NOW)
     replicas = () if status is None else (builders.status(SLOT, **status),)
-    return hub(signed(deployment), replicas=replicas, schemas=("10",))
-
-
-def kill_n1(state: HubState, *replicas: Any) -> None:
-    disconnect(state, N1)
-    dead = Neighbour(device=N1.id, name="n1", state="dead")
-    state.reports[N2.id] = received_report(N2, neighbours=(dead,), replicas=replicas)
+    features = [conditions.FEATURE] if status and "conditions" in status else []
+    return hub(
+        signed(deployment), replicas=replicas, schemas=schemas.encode_capabilities(10, "", features)
+    )
 
 
 def at(state: HubState, now: float) -> HubState:
@@ -47,22 +51,13 @@ def at(state: HubState, now: float) -> HubState:
 
 
 def alerts(state: HubState, now: float = NOW, **changes: Any) -> list[str]:
-    problems = rules.evaluate_alert_rules(AlertInput(view=state.view(now), now=now, **changes))
+    problems = detected(state, now=now, **changes)
     return [each.kind for each in problems if each.kind in KINDS and not each.only_sustains]
 
 
 def doctor(state: HubState, now: float = NOW) -> set[str]:
     """Return the subjects of the problems that `doctor` finds."""
-    view = state.view(now)
-    snapshot = structs.replace(
-        HEALTHY,
-        now=now,
-        hub_clock=now,
-        nodes=rows.paginate_devices(view, "", 10).nodes,
-        replicas=rows.replica_rows(view),
-        deployments=view.ledger.deployments,
-    )
-    return {each.subject for each in diagnostics.run_checks(snapshot) if each.level == "problem"}
+    return {e.subject for e in doctor_findings(api_rows(state, now)) if e.level == "problem"}
 
 
 @pytest.mark.parametrize("replica_state", ["backing-off", "waiting", "starting", "running"])
@@ -100,8 +95,7 @@ def test_one_healthy_replica_is_enough() -> None:
     ],
 )
 def test_new_deployment_has_time_to_start_after_a_slow_pull(status, delay) -> None:
-    view = fleet({**status, "healthy": False}).view(NOW)
-    problems = rules.evaluate_alert_rules(AlertInput(view=view, now=NOW))
+    problems = detected(fleet({**status, "healthy": False}))
     assert [each.delay for each in problems if each.kind == "workload-down"] == [delay]
 
 
@@ -147,10 +141,8 @@ def test_replica_that_failed_over_is_no_problem() -> None:
 def test_site_without_a_healthy_replica_is_down_although_another_has_one() -> None:
     state = fleet({"healthy": False}, replicas=2)
     state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.2"),))
-    view = state.view(NOW)
-    statuses = {n: structs.replace(each, site=f"site-{n}") for n, each in view.statuses.items()}
-    snapshot = AlertInput(view=structs.replace(view, statuses=statuses), now=NOW)
-    (problem,) = rules.evaluate_alert_rules(snapshot)
+    replicas = [structs.replace(e, site=f"site-{e.node}") for e in api_rows(state).replicas]
+    (problem,) = detected(state, replicas=replicas)
     assert (problem.kind, problem.site) == ("workload-down", "site-n1")
 
 

@@ -11,17 +11,28 @@ import pytest
 from edge import tls
 from edge.documents import CertificateRequest
 from edge.units import DAY
+from hub.alerts import inputs
 from hub.alerts.lifecycle import RESOLVE_DELAY
 from hub.alerts.loop import AlertEvaluator
 from hub.api.routes import Api, ApiInfo
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard import certificate
 from hub.dashboard.service import DashboardService
+from hub.fleet.devices import DevicePresence
 from hub.keys import authority
+from hub.keys.enrolment import IssuedCertificate
 from hub.settings import Settings
+from hub.store.state import HubState
 from tests.hub.api.test_access_routes import operator
 from tests.support import builders, offline_hub
 from tests.support.builders import NOW, signed
+from tests.support.health import (
+    N1,
+    api_rows,
+    detected,
+    doctor_findings,
+    hub,
+)
 
 
 @pytest.fixture
@@ -154,3 +165,49 @@ async def test_fleet_ca_alerts_before_and_after_its_expiry(writer):
     last_day = (tls.validity(writer.identity.ca_pem).not_after - NOW) / DAY
     due = ["fleet CA" in await alerting(writer, last_day + days) for days in (-31, -29, 1)]
     assert due == [False, True, True]
+
+
+def overdue(state):
+    credentials = tuple(inputs.issued_credentials(state.view(NOW), (), NOW))
+    return detected(state, "certificate-ending", credentials=credentials)
+
+
+def issued(subject: str, left: float) -> IssuedCertificate:
+    """Return a 90-day certificate with ``left`` days remaining."""
+    ends = NOW + left * DAY
+    return IssuedCertificate(
+        serial=1, subject=subject, key="k", issued_at=ends - 90 * DAY, not_after=ends, pem=b""
+    )
+
+
+def certified(subject: str, *left: float) -> HubState:
+    """Return a hub that has issued such certificates."""
+    fleet = hub()
+    fleet.issued = {subject: [issued(subject, each) for each in left]}
+    return fleet
+
+
+def test_finds_a_device_certificate_overdue_for_renewal() -> None:
+    """Devices renew with 30 days left; the newest certificate counts."""
+    assert not overdue(certified("n1", 29, 3, 60))
+    (finding,) = overdue(certified("n1", 20))
+    assert finding.text == "the certificate of n1 expires in 20 days: not renewed"
+
+
+def test_offline_device_starts_no_certificate_alert() -> None:
+    """It renews when it is back."""
+    fleet = certified("n1", 3)
+    fleet.presence[N1.id] = DevicePresence(is_online=False, at=NOW)
+    assert [e.only_sustains for e in overdue(fleet)] == [True]
+
+
+def test_finds_an_expiring_operator_key() -> None:
+    fleet = hub()
+    assert not detected(fleet, "certificate-ending")
+    (finding,) = detected(fleet, "certificate-ending", NOW + 340 * DAY)
+    assert finding.text == "the key of operator operator expires in 25 days"
+
+
+def test_a_hub_with_a_slow_clock_cannot_hide_an_expiring_key():
+    findings = doctor_findings(api_rows(hub(), clock_lead=340 * DAY))
+    assert [each.subject for each in findings] == ["expiry"]

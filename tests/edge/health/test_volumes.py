@@ -2,13 +2,9 @@
 
 import pytest
 
-from edge.ctl import diagnostics
 from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
-from hub.alerts import replication_rules, rules
-from hub.alerts.inputs import AlertInput
-from hub.api import rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
 from hub.fleet import replication
@@ -18,6 +14,11 @@ from hub.integrations.exposition import MetricsPage
 from tests.support import builders
 from tests.support.builders import NOW
 from tests.support.fleets import received_report
+from tests.support.health import (
+    api_rows,
+    detected,
+    doctor_findings,
+)
 from tests.support.stateful import Fleet, database
 
 DB = "notes/db.1"
@@ -45,23 +46,12 @@ class ReplicatingFleet(Fleet):
         self.state.presence[self.devices[name].id] = DevicePresence(is_online=False, at=NOW)
 
     def problems(self, kind="replication-lag"):
-        found = rules.evaluate_alert_rules(AlertInput(view=self.state.view(LATER), now=LATER))
-        return [each for each in found if each.kind == kind]
+        return detected(self.state, kind, LATER)
 
     def findings(self):
-        view = self.state.view(LATER)
-        state = diagnostics.DoctorInput(
-            now=LATER,
-            operator="anna",
-            key_ends_at=None,
-            nodes=tuple(rows.node_row(view, each) for each in view.statuses.values()),
-            replicas=tuple(rows.replica_rows(view)),
-            deployments=view.ledger.deployments,
-        )
+        findings = doctor_findings(api_rows(self.state, LATER))
         subjects = {"replication", "volumes", "moves"}
-        return [
-            (e.subject, e.level) for e in diagnostics.run_checks(state) if e.subject in subjects
-        ]
+        return [(each.subject, each.level) for each in findings if each.subject in subjects]
 
     def samples(self):
         view, page = self.state.view(LATER), MetricsPage()
@@ -97,7 +87,7 @@ def test_an_old_copy_is_reported_with_its_cause_and_keeps_ageing():
 
 def test_a_first_sync_gets_more_time():
     fleet = ReplicatingFleet(primary(None, is_behind=True))
-    assert [each.delay for each in fleet.problems()] == [replication_rules.FIRST_SYNC_ALERT_DELAY]
+    assert [each.delay for each in fleet.problems()] == [600]
     assert fleet.findings() == [("replication", "warning")]
     assert fleet.samples() == {"behind": [1], "copies": [0]}
 

@@ -1,0 +1,86 @@
+"""Finds a fleet's problems, for `edgectl status`, `edgectl doctor`, the alerts and the dashboard.
+
+`edgectl` runs these checks itself, on documents that it has verified, because the hub may be
+hostile or older. What only the hub can observe reaches the other views through its alerts.
+"""
+
+from collections.abc import Iterable
+
+from edge.api.alerts import AlertRow
+from edge.health import (
+    deployments,
+    devices,
+    disks,
+    dns,
+    expiry,
+    hubs,
+    jobs,
+    replicas,
+    rollouts,
+    secrets,
+    signers,
+    sites,
+    upgrades,
+    volumes,
+)
+from edge.health.problems import Kind, Problem, Severity, Subject
+from edge.health.rows import FleetRows
+
+__all__ = ["FleetRows", "Kind", "Problem", "Severity", "Subject", "find_problems", "other_alerts"]
+
+_CHECKS = (
+    hubs.check_instances,
+    hubs.check_storage,
+    hubs.check_images,
+    hubs.check_broker,
+    hubs.check_services,
+    expiry.check_keys,
+    expiry.check_credentials,
+    expiry.check_join_tokens,
+    signers.check_documents,
+    devices.check_states,
+    devices.check_faults,
+    devices.check_reconnects,
+    devices.check_clocks,
+    disks.check_space,
+    dns.check_servers,
+    sites.check_reachability,
+    sites.check_sizes,
+    sites.check_voters,
+    secrets.check_delivery,
+    secrets.check_rotations,
+    rollouts.check_progress,
+    upgrades.check_progress,
+    signers.check_revisions,
+    deployments.check_states,
+    deployments.check_outages,
+    jobs.check_runs,
+    replicas.check_states,
+    replicas.check_conditions,
+    replicas.check_restarts,
+    volumes.check_lost_data,
+    volumes.check_replication,
+    volumes.check_moves,
+    hubs.check_rejections,
+)
+
+
+def find_problems(rows: FleetRows) -> tuple[Problem, ...]:
+    """Return all problems of a fleet, in the order in which to fix them."""
+    return tuple(problem for check in _CHECKS for problem in check(rows))
+
+
+def other_alerts(alerts: Iterable[AlertRow], shown: Iterable[Problem]) -> list[AlertRow]:
+    """Return the alerts that add something to the problems that a view already shows."""
+    covered: set[tuple[str | None, str]] = set()
+    for problem in shown:
+        covered.add((problem.kind.alert, problem.subject.name))
+        if problem.kind in replicas.FAILURE_KINDS:  # its restarts are a symptom
+            covered.add(
+                ("flapping", replicas.restart_key(problem.subject.slot, problem.subject.node))
+            )
+    return [
+        alert
+        for alert in alerts
+        if not alert.subjects or any((alert.kind, name) not in covered for name in alert.subjects)
+    ]

@@ -1,0 +1,119 @@
+"""Deployments that are not what was signed, and workloads without a healthy replica."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.health import jobs, replicas
+from edge.health.problems import (
+    Kind,
+    Problem,
+    Subject,
+    deployment_subject,
+)
+from edge.health.rows import FleetRows
+from edge.text_utils import join_truncated, pluralise
+
+FIRST_START_MAX = 30.0
+"""Seconds that a new deployment may take to start after its pull."""
+
+
+def is_stopped(deployment: Deployment) -> bool:
+    return not any(each.replicas or each.every or each.scale for each in deployment.workloads)
+
+
+def check_states(rows: FleetRows) -> Iterator[Problem]:
+    verified = rows.ledger.deployments
+    revisions = {name: each.version for name, each in verified.items()}
+    claimed = revisions if rows.hub_revisions is None else rows.hub_revisions
+    by_deployment = defaultdict(list)
+    for row in rows.replicas:
+        by_deployment[row.deployment].append(row)
+    for name in sorted({*revisions, *claimed}):
+        subject = deployment_subject(name)
+        own = by_deployment[name]
+        advice = f"edgectl ps {name}"
+        if revisions.get(name) != claimed.get(name):
+            summary = f"the hub's revision of {name} is not the newest verified one"
+            advice = "see the warnings about documents, or deploy it again"
+            yield Problem(Kind.REVISION_UNVERIFIED, subject, "warning", summary, advice)
+        elif own and is_stopped(verified[name]):
+            # A stuck rollout or an offline device can keep a replica running indefinitely.
+            nodes = join_truncated(sorted({row.node for row in own if row.node}))
+            place = f" on {nodes}" if nodes else ""
+            summary = f"{name} is stopped, but has {pluralise(len(own), 'replica')} left{place}"
+            yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
+        elif any(e.replicas for e in verified[name].workloads) and not any(e.wanted for e in own):
+            summary = f"the hub has scheduled no replica of {name}"
+            yield Problem(Kind.NO_REPLICAS, subject, "warning", summary, advice)
+
+
+def check_outages(rows: FleetRows) -> Iterator[Problem]:
+    """Yield an outage for each site without a healthy replica, as callers stay in their site."""
+    yield from _unmatched_workloads(rows)
+    for workload in rows.workloads:
+        if workload.is_job and not (workload.run and workload.run.is_function):
+            continue
+        by_site = defaultdict(list)
+        for row in workload.replicas:
+            if row.site:
+                by_site[row.site].append(row)
+        if len(by_site) > 1 and not (workload.spec and workload.spec.reach == "fleet"):
+            for site, group in sorted(by_site.items()):
+                yield from _outage(rows, group, f" at {site}")
+        else:
+            yield from _outage(rows, workload.replicas, "")
+
+
+def _unmatched_workloads(rows: FleetRows) -> Iterator[Problem]:
+    """Yield per-device and per-site workloads that match no device, and so have no replicas."""
+    for name, unplaced in rows.unplaced.items():
+        for row in unplaced:
+            if not row.slot:
+                subject = Subject(f"{name}/{row.workload}", deployment=name, workload=row.workload)
+                summary = f"{subject.name} has no replica: {row.problem}"
+                advice = f"edgectl describe deployment {name}"
+                yield Problem(Kind.NO_MATCHING_DEVICE, subject, "error", summary, advice)
+
+
+def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Iterator[Problem]:
+    wanted = tuple(row for row in group if row.wanted)  # none if it was stopped on purpose
+    if not wanted or any(_is_available(rows, row) for row in group):
+        return
+    first = wanted[0]
+    name = f"{first.deployment}/{first.workload}"
+    place = f" on {first.node}" if first.node else ""
+    cause = f"{first.replica}{place} is {first.state}"
+    if reason := "it keeps restarting" if first.healthy else first.reason:
+        cause += f": {reason}"
+    site = first.site if all(row.site == first.site for row in wanted) else ""
+    is_new = all(is_starting_first(row, rows.now) for row in wanted)
+    yield Problem(
+        Kind.WORKLOAD_STARTING if is_new else Kind.WORKLOAD_DOWN,
+        Subject(name + at_site, site=site, deployment=first.deployment, workload=first.workload),
+        "uncertain" if any(map(rows.may_be_running, wanted)) else "error",
+        f"{name} has no healthy replica{at_site}: {cause}",
+        f"edgectl ps {first.deployment}",
+        replicas=wanted,
+    )
+
+
+def _is_available(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a replica accepts work.
+
+    A function does so even after a failed run. A service that has just restarted does not,
+    because a crash loop is briefly up.
+    """
+    if row.old_running:
+        return True
+    if row.job:
+        return row.healthy or row.state == "failed" or jobs.is_starting_run(row, rows.now)
+    return row.healthy and replicas.restart_key(row.slot, row.node) not in rows.just_restarted
+
+
+def is_starting_first(row: ReplicaRow, now: float) -> bool:
+    """Return whether a new deployment's replica pulls its image, or has only just got it."""
+    is_fresh = not row.restarts and now - row.since <= FIRST_START_MAX
+    is_starting = row.state == "pulling" or (row.state == "starting" and is_fresh)
+    return is_starting and row.revision == row.term == 1

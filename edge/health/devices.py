@@ -1,0 +1,156 @@
+"""Devices that are unavailable, report a fault, keep reconnecting or have a wrong clock."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from edge import (
+    disk_space,
+    legacy_status,
+)
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.health.problems import (
+    HUB,
+    Kind,
+    Problem,
+    Severity,
+    device_subject,
+)
+from edge.health.rows import FleetRows
+from edge.model import WELL
+from edge.text_utils import join_truncated
+from edge.units import DAY
+from edge.upgrades.releases import REBOOTING_FEATURE
+
+ADVICE_BY_STATE = {
+    "offline": "check the device's power and network; run edge-node status on the device",
+    "dead": "check the device's power and network; its replicas failed over where possible",
+    "partitioned": "check the network between the device and its neighbours",
+    "cut from hub": "check the device's uplink; its replicas keep running but get no updates",
+    "relayed": "check the device's uplink; its replicas keep running but get no updates",
+    "pending": "edgectl node approve {name}, if you recognise the device",
+    "leaving": "the device has handed over its replicas and rejoins when edge-node starts",
+    "drained": "edgectl node uncordon {name}, when the device should run replicas again",
+    "cordoned": "edgectl node uncordon {name}, when the device should accept new replicas",
+}
+DEFAULT_ADVICE = "edgectl describe node {name}"
+INTENDED_STATES = frozenset({"cordoned", "drained"})
+DOWN_STATES = frozenset({"dead", "offline"})
+RECONNECTS_MAX = 6
+"""Reconnects in an hour that count as flapping. A person may reboot a device a few times."""
+CLOCK_SKEW_MAX = 60.0
+"""Seconds by which a device's clock may be wrong before a warning.
+
+Join tokens tolerate five minutes, but comparing logs across devices needs more accuracy.
+"""
+CLOCK_SYNC_COMMAND = "timedatectl set-ntp true"
+CLOCK_SKEW_RESOLVED = 10.0
+"""Seconds of clock skew below which an alert ends."""
+
+
+def check_states(rows: FleetRows) -> Iterator[Problem]:
+    """Yield one problem for each device that is not ready."""
+    if not rows.devices:
+        advice = "create a join file with edgectl token create"
+        yield Problem(Kind.NO_DEVICES, HUB, "notice", "no device has joined this hub", advice)
+    lost = _lost_replicas(rows)
+    stuck = {each.name for each in rows.upgrade.devices if each.is_stuck}
+    for name, row in rows.devices.items():
+        if row.state == "not ready":
+            summary = f"{name} is not ready: {row.trouble or row.reason}"
+            advice = "fix the reported problem on the device"
+            yield Problem(Kind.RUNTIME_FAILED, device_subject(row), "error", summary, advice)
+        elif name in lost:
+            is_upgrading = name in rows.upgrading and name not in stuck
+            yield _lost_device(row, lost[name], is_expected=is_upgrading)
+        elif row.state != "ready":
+            yield Problem(
+                Kind.DEVICE_UNAVAILABLE,
+                device_subject(row),
+                "notice" if row.state in INTENDED_STATES else "warning",
+                f"{name} is {row.state}",
+                ADVICE_BY_STATE.get(row.state, DEFAULT_ADVICE).format(name=name),
+                code=row.state,
+            )
+
+
+def _lost_replicas(rows: FleetRows) -> Mapping[str, Sequence[ReplicaRow]]:
+    """Return, for the devices that are down, the replicas that no other device runs."""
+    down = {name for name, row in rows.devices.items() if row.state in DOWN_STATES}
+    if not down:
+        return {}
+    elsewhere = (row for row in rows.replicas if row.node not in down)
+    running = {row.slot for row in elsewhere if row.state in WELL or rows.may_be_running(row)}
+    lost = defaultdict(list)
+    for row in rows.replicas:
+        is_assigned = row.wanted and row.deployment in rows.ledger.deployments
+        if row.node in down and is_assigned and row.slot not in running:
+            lost[row.node].append(row)
+    return lost
+
+
+def _lost_device(row: NodeRow, lost: Sequence[ReplicaRow], *, is_expected: bool) -> Problem:
+    kind = Kind.DEVICE_DEAD if row.state == "dead" else Kind.DEVICE_OFFLINE
+    state = "dead" if row.state == "dead" else "unreachable"
+    slots = join_truncated(sorted(each.slot for each in lost))
+    has_ever_reported = bool(row.schema)
+    return Problem(
+        Kind.DEVICE_REBOOTING if REBOOTING_FEATURE in row.features else kind,
+        device_subject(row),
+        "warning",
+        f"{row.name} is {state}, and no other device runs {slots}",
+        f"edgectl describe node {row.name}, and check the device's power and network",
+        code=row.state,
+        replicas=tuple(lost),
+        can_start_alert=has_ever_reported and not is_expected,
+    )
+
+
+def check_faults(rows: FleetRows) -> Iterator[Problem]:
+    """Yield cloned identities, and the fallbacks and faults that devices detect themselves."""
+    for name, row in rows.devices.items():
+        if row.alarm:
+            summary = f"{name}: {row.alarm}"
+            advice = f"edgectl node revoke {name}, then enrol the genuine device again"
+            yield Problem(Kind.IDENTITY_ALARM, device_subject(row), "error", summary, advice)
+        for fault in legacy_status.device_problems(row):
+            is_runtime = fault.kind == legacy_status.RUNTIME_PROBLEM
+            if fault.kind == disk_space.DISK_FULL_PROBLEM or (
+                is_runtime and row.state == "not ready"
+            ):
+                continue  # `disks.check_space` and `check_states` yield these
+            kind = Kind.RUNTIME_FAILED if is_runtime else Kind.DEVICE_DEGRADED
+            yield Problem(
+                Kind.DEVICE_LIMITED if fault.is_limitation else kind,
+                device_subject(row),
+                "notice" if fault.is_limitation else "error",
+                f"{name}: {fault.summary}",
+                fault.advice,
+                code=fault.kind,
+                can_start_alert=row.reporting and row.approved,
+            )
+
+
+def check_reconnects(rows: FleetRows) -> Iterator[Problem]:
+    for name, count in rows.reconnects.items():
+        row = rows.devices.get(name)
+        if count and row and row.approved:
+            severity: Severity = "warning" if count >= RECONNECTS_MAX else "uncertain"
+            summary = f"{name} reconnected to the hub {count} times in an hour"
+            advice = "check its uplink and power supply"
+            yield Problem(Kind.DEVICE_FLAPPING, device_subject(row), severity, summary, advice)
+
+
+def check_clocks(rows: FleetRows) -> Iterator[Problem]:
+    for name, ahead in rows.clock_skews.items():
+        row = rows.devices.get(name)
+        skew = abs(ahead)
+        if skew >= CLOCK_SKEW_RESOLVED and row and row.approved:
+            amount = f"{skew:.0f} s" if skew < 2 * DAY else f"{skew / DAY:.0f} days"
+            yield Problem(
+                Kind.CLOCK_WRONG,
+                device_subject(row),
+                "warning" if skew >= CLOCK_SKEW_MAX else "uncertain",
+                f"the clock of {name} is {amount} {'ahead' if ahead > 0 else 'behind'}",
+                f"on {name}: {CLOCK_SYNC_COMMAND}",
+                can_start_alert=row.reporting,
+            )

@@ -1,0 +1,125 @@
+"""Single replicas that do not work, keep restarting or are outdated."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from msgspec import structs
+
+from edge import (
+    conditions,
+)
+from edge.api.nodes import ReplicaRow
+from edge.health import jobs
+from edge.health.problems import (
+    Kind,
+    Problem,
+    Subject,
+    replica_subject,
+)
+from edge.health.rows import FleetRows
+from edge.text_utils import join_truncated
+
+FAILURE_KINDS = frozenset({Kind.REPLICA_FAILING, Kind.REPLICA_UNHEALTHY, Kind.CRASH_LOOP})
+"""The problems of a replica that was started and does not work."""
+CRASH_LOOP_RESTARTS = 3
+CRASH_LOOP_UPTIME = 30.0
+"""Seconds that a replica must stay healthy to be trusted, after `CRASH_LOOP_RESTARTS` restarts."""
+RESTARTS_MAX = 5
+"""Restarts in an hour that count as flapping."""
+UNSCHEDULABLE_ADVICE = (
+    "fix the reason shown, or add a suitable device;"
+    " a new device gets secrets only after edgectl node approve"
+)
+
+
+def restart_key(slot: str, node: str) -> str:
+    return f"{slot} on {node}"
+
+
+def check_states(rows: FleetRows) -> Iterator[Problem]:
+    unplaced = {row.slot for group in rows.unplaced.values() for row in group}
+    served = {row.slot for row in rows.replicas if row.healthy and row.wanted}
+    for row in rows.current_replicas:
+        if row.healthy:
+            yield from _check_healthy(row, rows.now)
+            continue
+        is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(
+            row, rows.ledger.deployments
+        )
+        if is_tolerated or jobs.is_starting_run(row, rows.now):
+            continue
+        kind = (
+            Kind.REPLICA_UNSCHEDULABLE if not row.node and row.slot in unplaced else _classify(row)
+        )
+        is_spare = kind is Kind.REPLICA_PENDING and (not row.wanted or row.slot in served)
+        subject = replica_subject(row)
+        place = f" on {row.node}" if row.node else ""
+        advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
+        yield Problem(
+            kind,
+            subject,
+            "notice" if is_spare else "error",
+            f"{subject.name}{place} is {row.state}: {row.reason or 'not healthy'}",
+            conditions.suggested_command(row) or advice,
+            replicas=(row,),
+        )
+
+
+def _classify(row: ReplicaRow) -> Kind:
+    if row.state == "unknown":
+        return Kind.REPLICA_UNREACHABLE
+    if row.is_marked_unhealthy:
+        return Kind.REPLICA_UNHEALTHY if row.wanted else Kind.REPLICA_FAILING
+    if row.state in {"failed", "backing-off"} or (row.state == "starting" and row.restarts):
+        return Kind.REPLICA_FAILING
+    return Kind.REPLICA_PENDING
+
+
+def _check_healthy(row: ReplicaRow, now: float) -> Iterator[Problem]:
+    # Without a health check, a container counts as healthy one second after each crash.
+    is_recent = abs(now - row.since) < CRASH_LOOP_UPTIME
+    if is_recent and row.job is None and row.restarts >= CRASH_LOOP_RESTARTS:
+        subject = replica_subject(row)
+        summary = (
+            f"{row.slot} on {row.node} has restarted {row.restarts} times, the last time just now"
+        )
+        advice = f"edgectl logs {subject.name}"
+        yield Problem(Kind.CRASH_LOOP, subject, "error", summary, advice, replicas=(row,))
+    if 0 < row.revision < row.wanted:
+        summary = f"{row.slot} on {row.node} runs revision {row.revision} instead of {row.wanted}"
+        advice = f"edgectl why {row.slot}"
+        yield Problem(
+            Kind.REPLICA_OUTDATED, replica_subject(row), "notice", summary, advice, replicas=(row,)
+        )
+
+
+def check_conditions(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the collectors that do not get all logs, and the devices that were downgraded."""
+    downgraded = defaultdict(set)
+    for row in (each for each in rows.replicas if each.conditions):
+        if cause := conditions.find_value(row, conditions.LOG_FORWARDING, "problem"):
+            subject = replica_subject(row)
+            summary = f"{subject.name} on {row.node}: {cause}"
+            advice = f"edgectl ps {row.deployment}"
+            yield Problem(Kind.LOG_FORWARDING_FAILED, subject, "warning", summary, advice)
+        if conditions.find(row, conditions.COMPATIBLE_COPY):
+            downgraded[row.node].add(row.deployment)
+    for node, deployments in sorted(downgraded.items()):
+        names = join_truncated(sorted(deployments))
+        summary = f"{node} was downgraded, and runs {names} as Tutti 0.2.0 would"
+        advice = f"upgrade edge-node on {node}"
+        yield Problem(Kind.DEVICE_DOWNGRADED, Subject(node, node=node), "notice", summary, advice)
+
+
+def check_restarts(rows: FleetRows) -> Iterator[Problem]:
+    for row in (each for each in rows.replicas if each.restarts):
+        name = restart_key(row.slot, row.node)
+        # An update resets the replica's counter, and may have fixed the cause.
+        if count := min(rows.restarts.get(name, 0), row.restarts):
+            yield Problem(
+                Kind.REPLICA_FLAPPING,
+                structs.replace(replica_subject(row), name=name),
+                "warning" if count >= RESTARTS_MAX else "uncertain",
+                f"{name} restarted {count} times in an hour",
+                f"edgectl ps {row.deployment}",
+            )

@@ -1,0 +1,59 @@
+"""Rollouts that have failed, or do not continue without an operator."""
+
+from collections.abc import Iterator
+
+from edge import rollout_status
+from edge.api.deployments import RolloutRow
+from edge.health.problems import Kind, Problem, deployment_subject
+from edge.health.rows import FleetRows
+from edge.text_utils import join_truncated
+
+NORMAL_PHASES = frozenset({"idle", "waiting", "rolling", "done"})
+
+
+def check_progress(rows: FleetRows) -> Iterator[Problem]:
+    for row in rows.rollouts:
+        subject = deployment_subject(row.name)
+        title = f"revision {row.version} of {row.name}"
+        advice = f"edgectl rollout status {row.name}"
+        if row.stranded:
+            cause, command = rollout_status.diagnose_blocked_devices(row)
+            summary = f"{title} is blocked: {cause}"
+            yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, command)
+        elif row.phase not in NORMAL_PHASES:
+            kind, state = _classify(row)
+            summary = f"{title} {state}: {row.reason}" if row.reason else f"{title} {state}"
+            newest = rows.ledger.deployments.get(row.name)
+            if (
+                kind is Kind.ROLLOUT_STALLED
+                and newest
+                and rollout_status.has_empty_wave(newest, row)
+            ):
+                advice = f"edgectl deploy FILE, or edgectl rollout promote {row.name}"
+                yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, advice)
+            else:
+                yield Problem(kind, subject, "warning", summary, advice)
+        if row.phase == "done" and (failed := {each.node for each in row.units if each.bad}):
+            summary = f"{title} is not running on {join_truncated(sorted(failed))}, where it failed"
+            advice += (
+                f" shows why; retry with {rollout_status.retry_command(row.name, row.version)}"
+            )
+            yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
+
+
+def _classify(row: RolloutRow) -> tuple[Kind, str]:
+    """Return the kind of problem of a rollout that does not advance, and its state in words."""
+    remaining = join_truncated(row.nodes_not_rolled_back)
+    if row.phase == "paused" and not rollout_status.is_paused_by_operator(row):
+        return Kind.ROLLOUT_STALLED, "is paused"
+    if row.phase == "promotable":
+        return Kind.AWAITING_PROMOTION, "is waiting to be promoted"
+    if row.phase == "failed":
+        state = "failed and was rolled back" if row.fallback else "failed"
+        return Kind.ROLLOUT_FAILED, f"{state}, except on {remaining}" if remaining else state
+    if remaining:
+        return Kind.ROLLBACK_INCOMPLETE, f"was aborted, but is still on {remaining}"
+    return (
+        Kind.ROLLOUT_STOPPED,
+        "is rolling back" if row.phase == "going-back" else f"is {row.phase}",
+    )

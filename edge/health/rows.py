@@ -1,0 +1,160 @@
+"""The input of `edge.health.find_problems`."""
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import cached_property
+from typing import Literal
+
+from msgspec import Struct
+
+from edge.api.blobs import ImageStore
+from edge.api.deployments import RolloutRow, UnplacedRow
+from edge.api.hub import Event, HubRow, HubStorage
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.upgrades import UpgradeProgress
+from edge.documents import Deployment
+from edge.model import Run, Workload
+from edge.placement.left_behind import LeftBehindVolume
+from edge.trust import Ledger
+
+
+class Credential(Struct, frozen=True, gc=False):
+    """The lifetime of a certificate, or of a dashboard link for a wall or a phone."""
+
+    kind: Literal["server", "mqtt", "device", "wall", "phone"]
+    name: str
+    issued_at: float
+    expires_at: float
+
+
+class WorkloadRows(Struct, frozen=True):
+    """The replicas of one workload."""
+
+    deployment: Deployment
+    spec: Workload | None
+    """None if the newest revision lacks the workload, as it may after a rollback."""
+    replicas: Sequence[ReplicaRow]
+
+    @property
+    def run(self) -> Run | None:
+        return self.spec.run if self.spec else None
+
+    @property
+    def is_job(self) -> bool:
+        return self.run is not None or any(row.job for row in self.replicas)
+
+
+class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
+    """What is known about a fleet. A field that keeps its default yields no problem of its own."""
+
+    now: float
+    """The time by the hub's clock."""
+    ledger: Ledger
+    """The documents that the caller has verified itself."""
+    nodes: Sequence[NodeRow]
+    replicas: Sequence[ReplicaRow]
+    unplaced: Mapping[str, Sequence[UnplacedRow]] = {}
+    """Deployment name → what the scheduler found no device for."""
+    effective: Mapping[str, Deployment] = {}
+    """The newest revisions, or the rollback targets of those that were rolled back."""
+    previous: Mapping[str, Deployment] = {}
+    """The old revision of each unfinished rollout."""
+    rollouts: Sequence[RolloutRow] = ()
+    upgrade: UpgradeProgress = UpgradeProgress()
+    left_behind: Sequence[LeftBehindVolume] = ()
+    missing_secrets: Sequence[str] = ()
+    lapsed_operators: Sequence[str] = ()
+    """The removed or expired operators whose devices need a countersignature."""
+    missed_deletions: Mapping[str, Sequence[str]] = {}
+    """Deployment name → the devices that still have it, and reject its deletion."""
+    lapsed_rollbacks: Mapping[str, str] = {}
+    """Deployment name → why new devices would reject the revision that it rolled back to."""
+    hub_storage: HubStorage = HubStorage()
+    image_store: ImageStore = ImageStore()
+    recovering: str = ""
+    """The data that a restored hub is still recovering from the devices."""
+
+    # Collected only by edgectl.
+    clock_lead: float = 0.0
+    """Seconds by which the caller's clock is ahead of the hub's."""
+    hub_revisions: Mapping[str, int] | None = None
+    """Deployment name → the revision that the hub claims to be the newest."""
+    unverified_documents: Collection[str] = ()
+    hubs: Sequence[HubRow] = ()
+    are_hub_keys_backed_up: bool = True
+    broker_problem: str = ""
+    events: Sequence[Event] = ()
+    rejections: Mapping[str, int] = {}
+    """How many messages the hub has rejected, by message kind and reason."""
+    detached: Sequence[str] = ()
+    """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
+    undelivered_secrets: Mapping[str, Sequence[str]] = {}
+    """Secret name → the devices that lack its newest version."""
+    unapproved_devices: Mapping[str, frozenset[str]] = {}
+    """Deployment name → the devices that are not approved to receive its secrets."""
+
+    # Known only to the hub.
+    upgrading: Collection[str] = ()
+    """The devices that have a permit to upgrade."""
+    next_to_reboot: Collection[str] = ()
+    reconnects: Mapping[str, int] = {}
+    """Device name → its reconnects to the broker in the last hour."""
+    restarts: Mapping[str, int] = {}
+    """`edge.health.replicas.restart_key` → container restarts in the last hour."""
+    just_restarted: Collection[str] = ()
+    """The keys of `restarts` whose count has risen since the previous evaluation."""
+    clock_skews: Mapping[str, float] = {}
+    """Device name → seconds that its clock is ahead."""
+    credentials: Sequence[Credential] = ()
+    alert_config_problem: str = ""
+    failing_receivers: Mapping[str, str] = {}
+    """Receiver name → the error of its last delivery."""
+    dashboard_problem: str = ""
+
+    @property
+    def trusted_now(self) -> float:
+        """Return the caller's own time, so that a hub cannot hide the expiry of a key."""
+        return self.now + self.clock_lead
+
+    @cached_property
+    def devices(self) -> Mapping[str, NodeRow]:
+        """Return the devices that are not revoked, by name."""
+        return {row.name: row for row in self.nodes if row.state != "revoked"}
+
+    @cached_property
+    def devices_by_site(self) -> Mapping[str, Sequence[NodeRow]]:
+        """Return the approved devices of each site, sorted by site."""
+        sites: dict[str, list[NodeRow]] = {}
+        for row in self.devices.values():
+            if row.state != "pending":
+                sites.setdefault(row.site, []).append(row)
+        return dict(sorted(sites.items()))
+
+    @cached_property
+    def current_replicas(self) -> Sequence[ReplicaRow]:
+        """Drop an unreachable device's replicas that have failed over or are no longer assigned."""
+        healthy = {row.slot for row in self.replicas if row.healthy}
+        return [
+            row
+            for row in self.replicas
+            if row.state != "unknown" or (row.wanted and row.slot not in healthy)
+        ]
+
+    @cached_property
+    def workloads(self) -> Sequence[WorkloadRows]:
+        """Return the current replicas of the verified deployments, sorted by workload."""
+        by_name: dict[tuple[str, str], list[ReplicaRow]] = {}
+        for row in self.current_replicas:
+            by_name.setdefault((row.deployment, row.workload), []).append(row)
+        workloads = []
+        for (owner, name), replicas in sorted(by_name.items()):
+            if deployment := self.ledger.deployments.get(owner):
+                spec = next((each for each in deployment.workloads if each.name == name), None)
+                workloads.append(WorkloadRows(deployment, spec, replicas))
+        return workloads
+
+    def may_be_running(self, row: ReplicaRow) -> bool:
+        """Return whether a replica's device is unreachable, but not known to be down."""
+        if row.state != "unknown":
+            return False
+        device = self.devices.get(row.node)
+        return device is None or device.state not in {"dead", "leaving"}

@@ -1,0 +1,60 @@
+"""Secrets that are missing or undelivered, and unfinished rotations."""
+
+from collections.abc import Iterator, Sequence
+
+from edge import rotation_status
+from edge.health.problems import Kind, Problem, deployment_subject
+from edge.health.rows import FleetRows
+from edge.text_utils import join_truncated
+from edge.trust import Ledger
+
+
+def used_secrets(ledger: Ledger) -> set[str]:
+    """Return the full names of the secrets that the newest revisions use."""
+    return {
+        f"{deployment.name}/{name}"
+        for deployment in ledger.deployments.values()
+        for workload in deployment.workloads
+        for name in workload.secrets
+    }
+
+
+def check_delivery(rows: FleetRows) -> Iterator[Problem]:
+    for name in rows.missing_secrets:
+        summary = f"secret {name} is used, but the hub has no value for it"
+        advice = f"edgectl secret set {name} --from-file FILE"
+        yield Problem(Kind.SECRET_MISSING, deployment_subject(name), "error", summary, advice)
+    for name, devices in sorted(rows.undelivered_secrets.items()):
+        yield _undelivered_secret(rows, name, sorted(devices))
+    readable = {name for row in rows.devices.values() if row.approved for name in row.sealed}
+    explained = {*rows.missing_secrets, *rows.undelivered_secrets}
+    for name in sorted(used_secrets(rows.ledger) - readable - explained):
+        summary = f"secret {name} is not encrypted for any device"
+        advice = "edgectl secret sync"
+        yield Problem(Kind.SECRET_UNDELIVERED, deployment_subject(name), "warning", summary, advice)
+
+
+def _undelivered_secret(rows: FleetRows, name: str, devices: Sequence[str]) -> Problem:
+    subject = deployment_subject(name)
+    summary = f"secret {name} was not delivered to {join_truncated(devices)}"
+    advice = "edgectl secret sync"
+    if rows.unverified_documents:
+        advice += f"; if a removed key signed it: edgectl secret set {name} --from-file FILE"
+    not_approved = rows.unapproved_devices.get(subject.deployment, ())
+    if unapproved := [device for device in devices if device in not_approved]:
+        summary += f"; not approved: {join_truncated(unapproved)}"
+        advice = f"edgectl node approve NAME, if you recognise the device; then {advice}"
+    return Problem(Kind.SECRET_UNDELIVERED, subject, "error", summary, advice)
+
+
+def check_rotations(rows: FleetRows) -> Iterator[Problem]:
+    rotating = {row.deployment for row in rows.replicas if row.rotation not in {"", "current"}}
+    for name in sorted(rotating):
+        progress = rotation_status.rotation_progress(name, rows.replicas)
+        subject = deployment_subject(name)
+        summary = f"{name}: {progress.summary}"
+        if progress.failed:
+            yield Problem(Kind.ROTATION_FAILED, subject, "error", summary, progress.advice)
+        else:
+            advice = f"edgectl rollout status {name}"
+            yield Problem(Kind.ROTATION_UNFINISHED, subject, "notice", summary, advice)

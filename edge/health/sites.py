@@ -1,0 +1,76 @@
+"""Sites that are unreachable, too large for failover, or without a quorum."""
+
+from collections.abc import Iterator, Sequence
+
+from edge.documents import schemas
+from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
+from edge.health.problems import Kind, Problem, site_subject
+from edge.health.rows import FleetRows
+from edge.text_utils import join_truncated
+
+
+def check_reachability(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the sites where no device is left to report whether the others are down."""
+    for site, devices in rows.devices_by_site.items():
+        if {row.state for row in devices} - {"dead", "leaving"} == {"offline"}:
+            summary = f"site {site} has lost power or its uplink; its replicas may be down"
+            advice = "check the site's power and uplink"
+            yield Problem(Kind.SITE_UNREACHABLE, site_subject(site), "warning", summary, advice)
+
+
+def check_sizes(rows: FleetRows) -> Iterator[Problem]:
+    for site, devices in rows.devices_by_site.items():
+        known = [row for row in devices if row.schema]
+        limit = schemas.max_failover_plan_devices({row.schema for row in known})
+        if len(known) <= limit:
+            continue
+        excess = f"{len(known) - limit} of {len(known)} devices have no neighbours to monitor them"
+        summary = f"site {site}: {excess}, so their replicas cannot fail over"
+        advice = f"enrol some devices at another site: {limit} devices is the limit per site"
+        if limit < FAILOVER_PLAN_DEVICES_MAX:
+            old = (e.name for e in known if schemas.max_failover_plan_devices([e.schema]) == limit)
+            advice = (
+                f"upgrade edge-node on {join_truncated(old)} to exceed {limit} devices per site"
+            )
+        yield Problem(Kind.SITE_TOO_LARGE, site_subject(site), "notice", summary, advice)
+
+
+def check_voters(rows: FleetRows) -> Iterator[Problem]:
+    """Check the quorum of each site that has one, or needs one for ``strict`` replicas."""
+    voters = rows.ledger.voters
+    strict = (each for each in rows.workloads if each.spec and each.spec.failover == "strict")
+    strict_sites = {row.site for workload in strict for row in workload.replicas if row.site}
+    for site in sorted({*strict_sites, *voters}):
+        if f"voters/{site}" in rows.unverified_documents:  # unverifiable, not absent
+            continue
+        if site in voters:
+            yield from _check_quorum(rows, site, voters[site].voters)
+        else:
+            summary = (
+                f"site {site} has no voters (quorum), so replicas with strict failover cannot run"
+            )
+            advice = f"edgectl site voters {site} --set N1,N2,N3"
+            yield Problem(Kind.NO_VOTERS, site_subject(site), "error", summary, advice)
+
+
+def _check_quorum(rows: FleetRows, site: str, voters: Sequence[str]) -> Iterator[Problem]:
+    ledger = rows.ledger
+    subject = site_subject(site)
+    command = f"edgectl site voters {site}"
+    absent = []
+    for voter in voters:
+        if ledger.site_of(voter) != site or ledger.is_revoked(voter) or not ledger.may_run(voter):
+            absent.append(voter)
+            summary = f"site {site}: voter {voter} is not an approved device of the site"
+            yield Problem(
+                Kind.VOTER_GONE, subject, "notice", summary, f"{command} --remove {voter}"
+            )
+            continue
+        name = ledger.members[voter].member.name
+        if name not in rows.devices or not rows.devices[name].reporting:
+            absent.append(name)
+    majority = len(voters) // 2 + 1
+    if len(voters) - len(absent) < majority:
+        names = join_truncated(sorted(absent))
+        summary = f"site {site}: {names} unreachable; quorum needs {majority}"
+        yield Problem(Kind.QUORUM_LOST, subject, "notice", summary, command)

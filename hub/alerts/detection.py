@@ -1,0 +1,77 @@
+"""Selects the problems that raise alerts, and sets how long each must last first."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+from edge.api.alerts import AlertKind
+from edge.health import FleetRows, Kind, Problem, deployments
+from edge.text_utils import join_truncated
+from edge.units import DAY, HOUR, MINUTE
+from hub.alerts.models import DetectedProblem
+
+DELAYS: Mapping[Kind, float] = {
+    Kind.NOTIFICATIONS_FAILING: 5 * MINUTE,  # a receiver's restart takes less
+    Kind.DEVICE_CERTIFICATE_EXPIRING: MINUTE,
+    Kind.DEVICE_DEAD: MINUTE,  # its neighbours have confirmed it
+    Kind.DEVICE_OFFLINE: 5 * MINUTE,  # it may be rebooting, or have a brief uplink outage
+    Kind.DEVICE_REBOOTING: 10 * MINUTE,  # its neighbours wait as long
+    Kind.DEVICE_DEGRADED: MINUTE,
+    Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
+    Kind.SECRET_MISSING: MINUTE,
+    Kind.SECRET_UNDELIVERED: MINUTE,
+    Kind.ROLLOUT_BLOCKED: MINUTE,
+    Kind.ROLLOUT_STALLED: MINUTE,
+    Kind.ROLLOUT_FAILED: MINUTE,
+    Kind.ROLLBACK_INCOMPLETE: MINUTE,
+    Kind.AWAITING_PROMOTION: DAY,  # the operator may be asleep
+    Kind.UPGRADE_BLOCKED: 5 * MINUTE,  # the next try may succeed
+    Kind.UPGRADE_WAITING: HOUR,  # beyond the limit of any busy probe
+    Kind.WORKLOAD_DOWN: 30.0,  # a restart or a failover takes less
+    Kind.WORKLOAD_STARTING: 10 * MINUTE,  # it has no users yet
+    Kind.NO_MATCHING_DEVICE: 30.0,
+    Kind.JOB_MISSED: 30.0,
+    Kind.REPLICA_UNHEALTHY: 30.0,
+    Kind.REPLICA_UNSCHEDULABLE: 5 * MINUTE,  # the operator may fix it first
+    Kind.REPLICATION_LAG: 2 * MINUTE,  # to choose a standby after a deploy, a failover or a move
+    Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume
+}
+"""Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""
+
+
+def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem]:
+    """Return one entry for each alert kind and subject. A site in maintenance starts no alert."""
+    groups: dict[tuple[AlertKind, str], list[Problem]] = defaultdict(list)
+    down: set[str] = set()
+    for problem in problems:
+        if alert := problem.kind.alert:
+            groups[alert, problem.subject.name].append(problem)
+        if alert == "workload-down":
+            down.update(row.slot for row in problem.replicas)
+    silenced = rows.ledger.quiet(rows.now).keys()
+    detected = []
+    for (kind, subject), group in groups.items():
+        first = group[0]
+        if first.kind is Kind.REPLICA_UNHEALTHY and first.subject.slot in down:
+            continue  # the outage's alert inhibits it
+        certain = (each for each in group if each.severity != "uncertain" and each.can_start_alert)
+        detected.append(
+            DetectedProblem(
+                kind=kind,
+                subject=subject,
+                site=first.subject.site,
+                text=join_truncated((each.summary for each in group), separator="; "),
+                advice=first.advice,
+                delay=_delay(first, rows),
+                only_sustains=all(each.sites <= silenced for each in certain),
+            )
+        )
+    return detected
+
+
+def _delay(problem: Problem, rows: FleetRows) -> float:
+    delay = DELAYS.get(problem.kind, 0.0)
+    if problem.kind is Kind.UPGRADE_WAITING:
+        workloads = (w for each in rows.ledger.deployments.values() for w in each.workloads)
+        return delay + max((each.busy.at_most for each in workloads if each.busy), default=0.0)
+    is_new = all(deployments.is_starting_first(row, rows.now) for row in problem.replicas)
+    return DELAYS[Kind.WORKLOAD_STARTING] if problem.kind is Kind.JOB_MISSED and is_new else delay

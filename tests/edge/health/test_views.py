@@ -1,0 +1,185 @@
+"""`status`, `doctor`, the alerts and the dashboard agree about each state of a fleet."""
+
+from typing import get_args
+
+import pytest
+
+from edge import conditions, health
+from edge.api.alerts import AlertKind
+from edge.ctl.fleet import overview
+from edge.documents import schemas
+from edge.documents.upgrades import UpgradeStatus
+from edge.health import Kind
+from edge.model import MIB, DeviceProblem, Run
+from edge.model.jobs import JobStatus
+from edge.upgrades import releases
+from hub.alerts import lifecycle
+from hub.api import health_rows
+from hub.dashboard.model import snapshot
+from hub.dashboard.parts import attention
+from tests.edge.health.test_deployments import NIGHTLY, fleet
+from tests.edge.health.test_volumes import ReplicatingFleet, primary
+from tests.support import builders, rollout_hub
+from tests.support.builders import DAY, NOW, signed
+from tests.support.health import (
+    N1,
+    N2,
+    api_rows,
+    detected,
+    disconnect,
+    doctor_findings,
+    hub,
+    kill_n1,
+)
+
+FULL = DeviceProblem("disk-full", "the disk of / is full", "remove a volume")
+LOST_LINES = conditions.create(conditions.LOG_FORWARDING, "failed", problem="lost lines")
+
+
+def offline(state, *devices):
+    for device in devices:
+        disconnect(state, device)
+    return state
+
+
+def dead(*taken_over):
+    state = fleet({})
+    kill_n1(state, *taken_over)
+    return state
+
+
+def disk(free, *problems):
+    return hub(facts=builders.facts(disk=free * MIB, disk_total=8000 * MIB), problems=problems)
+
+
+def down(state, **status):
+    return fleet({"state": state, "healthy": False, **status})
+
+
+def failed_runs(run, count):
+    job = JobStatus(outcome="failed", ended_at=NOW, failures=count)
+    return fleet({"state": "failed", "healthy": False, "job": job}, run=run)
+
+
+def rolled_back():
+    site = rollout_hub.rolling()
+    site.fail(2, rollout_hub.N1)
+    site.decide()
+    return site.state
+
+
+def paused():
+    site = rollout_hub.past_canary()
+    site.take(builders.control(target=2))
+    site.decide()
+    return site.state
+
+
+def upgrade(state, **order):
+    status = UpgradeStatus("package", "amd64", target=1, state=state)
+    capabilities = schemas.encode_capabilities(11, "0.3.0", [releases.FEATURE])
+    return hub(signed(builders.upgrade(**order)), upgrade=status, schemas=capabilities)
+
+
+def removed_operator():
+    return hub(signed(builders.trusted(2, operators=(builders.operator("next"),))))
+
+
+STATES = {
+    "healthy": (lambda: fleet({}), "", ""),
+    "stopped": (lambda: fleet(None, replicas=0), "", ""),
+    "stopping": (lambda: fleet({}, replicas=0), "warning", ""),
+    "crash loop": (lambda: fleet({"restarts": 9, "since": NOW}), "error", ""),
+    "backing off": (lambda: down("backing-off"), "error", "workload-down"),
+    "waiting": (lambda: down("waiting"), "error", "workload-down"),
+    "unhealthy": (lambda: down("running"), "error", "workload-down"),
+    "no room": (lambda: fleet(None, require={"a": "b"}), "error", "work-unplaced workload-down"),
+    "no match": (lambda: fleet(None, replicas=0, every="a=b"), "error", "workload-down"),
+    "no secret": (lambda: fleet(None, replicas=0, secrets={"a": "/a"}), "error", "secret-unsealed"),
+    "no voters": (lambda: fleet({}, failover="strict"), "error", ""),
+    "lost logs": (lambda: fleet({"conditions": (LOST_LINES,)}), "warning", "log-forwarding-failed"),
+    "job failed": (lambda: failed_runs(NIGHTLY, 1), "error", "job-failed"),
+    "function failed once": (lambda: failed_runs(Run(http=8095), 1), "notice", ""),
+    "function keeps failing": (lambda: failed_runs(Run(http=8095), 3), "error", "job-failed"),
+    "idle device offline": (lambda: offline(fleet({}), N2), "warning", ""),
+    "device offline": (lambda: offline(fleet({}), N1), "error", "device-gone"),
+    "site offline": (lambda: offline(hub(), N1, N2), "warning", ""),
+    "device dead": (dead, "error", "device-gone workload-down"),
+    "failed over": (lambda: dead(builders.status("web/web.1", term=2)), "warning", ""),
+    "not ready": (lambda: hub(facts=builders.facts(trouble="no Podman")), "error", ""),
+    "firewall": (lambda: hub(facts=builders.facts(firewall="ufw")), "error", "device-degraded"),
+    "fault": (lambda: hub(problems=(DeviceProblem("dns", "fails"),)), "error", "device-degraded"),
+    "bad CDI spec": (lambda: hub(facts=builders.facts(cdi_problems=("bad; fix",))), "notice", ""),
+    "disk above the threshold": (lambda: disk(900), "", ""),
+    "disk low": (lambda: disk(700), "warning", "disk-filling"),
+    "disk full": (lambda: disk(3), "error", "disk-filling"),
+    "disk full, with its cause": (lambda: disk(3, FULL), "error", "disk-filling"),
+    "rollout failed": (rolled_back, "warning", "rollout-stuck"),
+    "rollout paused": (paused, "warning", ""),
+    "upgrade failed": (lambda: upgrade("failed"), "error", "upgrade-failed"),
+    "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
+    "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),
+    "no copy": (lambda: ReplicatingFleet(primary(copies=())).state, "error", "replication-lag"),
+    "operator removed": (removed_operator, "error", "certificate-ending"),
+}
+"""Name → a hub's state, its worst severity, and the alerts that it raises if it lasts."""
+
+
+def lasting_alerts(state):
+    current = lifecycle.AlertState()
+    for now in (NOW, NOW + DAY):
+        current = lifecycle.update_alerts(current, detected(state), now)
+    return tuple(each.row for each in current.alerts.open)
+
+
+def dashboard(state, alerts=()):
+    extras = snapshot.DashboardExtras(alerts=alerts)
+    return attention.list_items(snapshot.take_snapshot(state, extras, NOW))
+
+
+@pytest.mark.parametrize(("build", "severity", "kinds"), STATES.values(), ids=STATES)
+def test_all_views_agree(build, severity, kinds):
+    state = build()
+    rows = api_rows(state)
+    needs_attention = severity in {"error", "warning"}
+    assert health.find_problems(rows) == health.find_problems(health_rows.collect_rows(state, NOW))
+
+    findings = doctor_findings(rows)
+    assert bool(findings) == bool(severity)
+    assert any(each.level == "problem" for each in findings) == (severity == "error")
+
+    status = overview.summarise(rows, ())
+    items = (*status.problems, *status.devices, *status.deployments, *status.rollouts)
+    assert status.ok == all(each.ok for each in items) == (not needs_attention)
+    assert bool(dashboard(state)) == needs_attention
+
+    alerts = lasting_alerts(state)
+    assert sorted(each.kind for each in alerts) == kinds.split()
+    assert doctor_findings(rows, *alerts) == findings
+    assert bool(dashboard(state, alerts)) != overview.summarise(rows, alerts).ok
+
+
+def test_a_full_disk_is_reported_once_in_each_view():
+    state = disk(3, FULL)
+    (alert,) = lasting_alerts(state)
+    (finding,) = doctor_findings(api_rows(state), alert)
+    (item,) = dashboard(state, (alert,))
+    assert [each.text.count("disk") for each in (alert, finding, item)] == [1, 1, 1]
+    assert alert.advice == finding.advice == FULL.advice
+
+
+def test_a_workload_that_keeps_waiting_turns_red_with_its_alert():
+    state = down("waiting")
+    assert dashboard(state)[0].badge == "busy"
+    assert dashboard(state, lasting_alerts(state))[0].badge == "down"
+
+
+def test_the_problems_of_a_held_replica_name_the_hold():
+    hold = conditions.create(conditions.HOLD, "secret")
+    problems = health.find_problems(api_rows(down("waiting", conditions=(hold,))))
+    causes = {each.kind: [cause.code for cause in each.causes] for each in problems}
+    assert causes == {Kind.WORKLOAD_DOWN: ["secret"], Kind.REPLICA_PENDING: ["secret"]}
+
+
+def test_every_kind_of_alert_has_a_problem():
+    assert {each.alert for each in Kind if each.alert} == set(get_args(AlertKind))

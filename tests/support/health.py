@@ -1,0 +1,81 @@
+"""A hub's state with two devices, and what the views make of its rows."""
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from edge import health
+from edge.api.alerts import AlertRow
+from edge.ctl import diagnostics
+from edge.ctl.diagnostics import LocalState
+from edge.ctl.output.findings import Finding
+from edge.health import FleetRows
+from edge.model import Neighbour
+from hub.alerts import detection
+from hub.alerts.models import DetectedProblem
+from hub.api import health_rows, rollout_rows, rows
+from hub.fleet.devices import DevicePresence
+from hub.intake import decision
+from hub.store.state import HubState
+from tests.support import builders
+from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled
+from tests.support.fleets import received_report
+
+N1, N2 = Device("n1"), Device("n2")
+LOCAL = LocalState(
+    now=NOW,
+    operator="anna",
+    key_ends_at=NOW + 300 * builders.DAY,
+    certificate_ends_at=NOW + 80 * builders.DAY,
+    hub_clock=NOW + 1,
+)
+
+
+def hub(*documents: bytes, **changes: Any) -> HubState:
+    """Return a hub that has scheduled onto n1 and n2; ``changes`` apply to n1's report."""
+    state = HubState(hub=HUB.public, ledger=empty_ledger())
+    for each in (*enrolled(N1, N2), *documents):
+        verdict = builders.trust.judge(each, state.ledger, NOW)
+        assert isinstance(verdict, builders.trust.Accepted)
+        state.add_document(verdict)
+    state.reports = {N1.id: received_report(N1, **changes), N2.id: received_report(N2)}
+    decided = decision.compute_scheduling_decision(state, NOW)
+    documents_signed = [decision.sign_document(each, HUB) for each in decided.documents_to_sign]
+    decision.apply_scheduling_decision(state, decided, documents_signed)
+    return state
+
+
+def disconnect(state: HubState, device: Device) -> None:
+    """Mark a device offline, as its MQTT last will does."""
+    state.presence[device.id] = DevicePresence(is_online=False, at=NOW)
+
+
+def kill_n1(state: HubState, *replicas: Any) -> None:
+    disconnect(state, N1)
+    dead = Neighbour(device=N1.id, name="n1", state="dead")
+    state.reports[N2.id] = received_report(N2, neighbours=(dead,), replicas=replicas)
+
+
+def detected(
+    state: HubState, kind: str = "", now: float = NOW, **changes: Any
+) -> list[DetectedProblem]:
+    """Return what raises or sustains alerts of one kind or all; ``changes`` apply to the rows."""
+    fleet = replace(health_rows.collect_rows(state, now), **changes)
+    problems = detection.detect(health.find_problems(fleet), fleet)
+    return [each for each in problems if kind in {"", each.kind}]
+
+
+def api_rows(state: HubState, now: float = NOW, **changes: Any) -> FleetRows:
+    """Return the rows with the API's devices and rollouts, instead of the hub's cheaper ones."""
+    snapshot = rollout_rows.take_rollout_snapshot(state, now)
+    return replace(
+        health_rows.collect_rows(state, now),
+        nodes=rows.paginate_devices(snapshot.fleet, "", 1000).nodes,
+        rollouts=[rollout_rows.build_rollout_status(snapshot, e) for e in state.ledger.deployments],
+        **changes,
+    )
+
+
+def doctor_findings(fleet: FleetRows, *alerts: AlertRow) -> list[Finding]:
+    """Return the warnings and problems of `edgectl doctor`."""
+    return [each for each in diagnostics.run_checks(fleet, alerts, LOCAL) if each.level != "ok"]
