@@ -46,3 +46,15 @@ class Document(model.Value, frozen=True):
         """
         version: int | None = getattr(self, "version", None)
         return (version,) if self.stream and version is not None else ()
+
+
+class SettingsDocument(Document, frozen=True):
+    """Base class of operator-signed settings that a person can check from one line.
+
+    They have a ``version`` and an ``issued_at``, and hold no code, secrets or credentials. So
+    `edgectl operator countersign` can sign them again after their signer was removed.
+    """
+
+    def is_in_force(self, _now: float, /) -> bool:
+        """Return whether the settings still have an effect."""
+        return True

@@ -1,27 +1,42 @@
 """The kinds of stored documents, in the order in which they must be verified.
 
 A kind comes after the kinds needed to verify it, so loading from disk and recovering
-lost documents follow this table. A new kind needs a row here and a rule for its signers
-(`edge.trust.operator_rules`, `edge.trust.device_rules`).
+lost documents follow this table. So does delivery by the broker, offline bundles and neighbours.
+A new kind needs a row here and a rule for its signers (`edge.trust.operator_rules`,
+`edge.trust.device_rules`).
 """
 
 from collections.abc import Iterable, Mapping
+from functools import cache
 from types import MappingProxyType
+from typing import Literal
 
 from msgspec import Struct
 
 from edge.documents import deploy_keys, operator_signed, root_signed, upgrades, voices
-from edge.documents.base import Document
+from edge.documents.base import Document, SettingsDocument
 
 KEEP_ALL_VERSIONS = 0
 RESERVED = ("config", "claim", "grant")
 """Document kinds reserved for future features; this release rejects them."""
+Recipients = Literal["hub", "fleet", "site", "device", "custom"]
+"""Who gets the documents of a kind.
+
+- ``hub``: no device.
+- ``fleet``: every device. The document's name is ``KIND``.
+- ``site``: the devices in a site's failover plan. The name is ``KIND/SITE``.
+- ``device``: one device. The name is ``KIND/DEVICE-ID``.
+- ``custom``: the kind has its own topic, or goes with the documents that depend on it.
+"""
 
 
 class StoredDocumentKind(Struct, frozen=True, kw_only=True):
-    """The storage rules for one kind of signed document, such as ``deployment``."""
+    """The storage and delivery rules for one kind of signed document, such as ``deployment``."""
 
     types: tuple[type[Document], ...]
+    recipients: Recipients
+    is_shared: bool = False
+    """Whether a ``fleet``, ``site`` or ``device`` document can also be fetched from a neighbour."""
     versions: int = 1
     """How many versions of each document the hub's database keeps, or `KEEP_ALL_VERSIONS`."""
     is_vital: bool = False
@@ -32,37 +47,51 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
     {
         # The whole chain of trust, against which everything else is verified.
         "trust": StoredDocumentKind(
-            types=(root_signed.Trust,), versions=KEEP_ALL_VERSIONS, is_vital=True
+            types=(root_signed.Trust,),
+            recipients="custom",
+            versions=KEEP_ALL_VERSIONS,
+            is_vital=True,
         ),
         deploy_keys.RESTRICTED_KEYS_STREAM: StoredDocumentKind(
-            types=(deploy_keys.RestrictedKeys,), is_vital=True
+            types=(deploy_keys.RestrictedKeys,), recipients="fleet", is_shared=True, is_vital=True
         ),
-        "revocation": StoredDocumentKind(types=(operator_signed.Revocation,)),
+        "revocation": StoredDocumentKind(types=(operator_signed.Revocation,), recipients="custom"),
         "voucher": StoredDocumentKind(
-            types=(operator_signed.Voucher,), versions=KEEP_ALL_VERSIONS, is_vital=True
+            types=(operator_signed.Voucher,),
+            recipients="custom",
+            versions=KEEP_ALL_VERSIONS,
+            is_vital=True,
         ),
         "member": StoredDocumentKind(
-            types=(voices.Member,), versions=KEEP_ALL_VERSIONS, is_vital=True
+            types=(voices.Member,), recipients="custom", versions=KEEP_ALL_VERSIONS, is_vital=True
         ),
-        "node": StoredDocumentKind(types=(operator_signed.Node,), is_vital=True),
-        "voters": StoredDocumentKind(types=(operator_signed.Voters,)),
-        "maintenance": StoredDocumentKind(types=(operator_signed.Maintenance,)),
-        "site": StoredDocumentKind(types=(operator_signed.SiteSettings,)),
+        "node": StoredDocumentKind(
+            types=(operator_signed.Node,), recipients="device", is_shared=True, is_vital=True
+        ),
+        "voters": StoredDocumentKind(
+            types=(operator_signed.Voters,), recipients="site", is_shared=True
+        ),
+        "maintenance": StoredDocumentKind(types=(operator_signed.Maintenance,), recipients="hub"),
+        "site": StoredDocumentKind(types=(operator_signed.SiteSettings,), recipients="site"),
         # Enough for history and rollback.
         "deployment": StoredDocumentKind(
-            types=(operator_signed.Deployment, operator_signed.Tombstone), versions=10
+            types=(operator_signed.Deployment, operator_signed.Tombstone),
+            recipients="custom",
+            versions=10,
         ),
         # An aborted rollout stays aborted, whatever commands follow.
-        "control": StoredDocumentKind(types=(operator_signed.Control,), versions=10),
-        "secret": StoredDocumentKind(types=(operator_signed.Secret,)),
-        "upgrade": StoredDocumentKind(types=(upgrades.Upgrade,), versions=10),
-        "assignment": StoredDocumentKind(types=(voices.Assignment,)),
-        "plan": StoredDocumentKind(types=(voices.Plan,)),
-        "beacon": StoredDocumentKind(types=(voices.Beacon,)),
-        "integration": StoredDocumentKind(types=(operator_signed.Integration,)),
+        "control": StoredDocumentKind(
+            types=(operator_signed.Control,), recipients="custom", versions=10
+        ),
+        "secret": StoredDocumentKind(types=(operator_signed.Secret,), recipients="custom"),
+        "upgrade": StoredDocumentKind(types=(upgrades.Upgrade,), recipients="custom", versions=10),
+        "assignment": StoredDocumentKind(types=(voices.Assignment,), recipients="custom"),
+        "plan": StoredDocumentKind(types=(voices.Plan,), recipients="custom"),
+        "beacon": StoredDocumentKind(types=(voices.Beacon,), recipients="custom"),
+        "integration": StoredDocumentKind(types=(operator_signed.Integration,), recipients="hub"),
     }
 )
-"""The storage rules by document kind, which is the first segment of a document's name."""
+"""The rules by document kind, which is the first segment of a document's name."""
 TRUST_LISTS = ("trust", deploy_keys.RESTRICTED_KEYS_STREAM, "revocation")
 """The fleet-wide lists against which all other documents are verified, in verification order."""
 STORED_DOCUMENT_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
@@ -78,6 +107,12 @@ SIGNED_TYPES: tuple[type[Document], ...] = (
     deploy_keys.ReleasedImage,
 )
 """All document types."""
+SETTINGS_PREFIXES = tuple(
+    name if kind.recipients == "fleet" else f"{name}/"
+    for name, kind in STORED_KINDS.items()
+    if issubclass(kind.types[0], SettingsDocument)
+)
+"""How the names of all `SettingsDocument` kinds begin."""
 _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
 
@@ -91,7 +126,31 @@ def in_verification_order(streams: Iterable[str]) -> list[str]:
     return sorted(streams, key=lambda each: (verification_order_index(each), each))
 
 
+def find_kind(stream: str) -> StoredDocumentKind | None:
+    """Return the rules for the named document, or None if it is of no stored kind."""
+    return STORED_KINDS.get(stream.partition("/")[0])
+
+
+@cache  # the hub asks for each device
+def kinds_for(recipients: Recipients) -> Mapping[str, StoredDocumentKind]:
+    """Return the kinds with these recipients, in verification order."""
+    return {name: kind for name, kind in STORED_KINDS.items() if kind.recipients == recipients}
+
+
+def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
+    """Return the names of the documents for the fleet, or for the site or device ``subject``."""
+    return [
+        name if recipients == "fleet" else f"{name}/{subject}" for name in kinds_for(recipients)
+    ]
+
+
+def is_shared(stream: str) -> bool:
+    """Return whether the named document is of a kind with `StoredDocumentKind.is_shared`."""
+    kind = find_kind(stream)
+    return kind is not None and kind.is_shared
+
+
 def versions_to_keep(stream: str) -> int:
     """Return how many versions of the named document the hub keeps, or `KEEP_ALL_VERSIONS`."""
-    kind = STORED_KINDS.get(stream.partition("/")[0])
+    kind = find_kind(stream)
     return kind.versions if kind else 1

@@ -5,7 +5,17 @@ from typing import Annotated, Literal
 from msgspec import Meta, structs
 
 from edge import model
-from edge.documents.base import Box, Document, Id, Ids, Parent, Recipient, Scheduling, SecretName
+from edge.documents.base import (
+    Box,
+    Document,
+    Id,
+    Ids,
+    Parent,
+    Recipient,
+    Scheduling,
+    SecretName,
+    SettingsDocument,
+)
 from edge.model import Since
 from edge.names import APPROVAL_LABEL, Counter, Digest, KeyText, Labels, Name, Seconds, Short, Text
 from edge.rollout.shapes import Rollout
@@ -179,7 +189,7 @@ class Node(Document, frozen=True, tag="node"):
         return structs.replace(self, labels=labels)
 
 
-class Voters(Document, frozen=True, tag="voters"):
+class Voters(SettingsDocument, frozen=True, tag="voters"):
     """A site's quorum members, which grant the leases of at-most-once (``strict``) replicas.
 
     A majority must agree. Each version adds or removes at most one voter, so that the
@@ -198,7 +208,7 @@ class Voters(Document, frozen=True, tag="voters"):
         return f"voters/{self.site}"
 
 
-class Maintenance(Document, frozen=True, tag="maintenance"):
+class Maintenance(SettingsDocument, frozen=True, tag="maintenance"):
     """A maintenance window, during which the hub raises no new alerts for a site."""
 
     site: Name
@@ -213,8 +223,12 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
         """Return the name of the revision history of this site's maintenance window."""
         return f"maintenance/{self.site}"
 
+    def is_in_force(self, now: float, /) -> bool:
+        """Return whether the window has not ended."""
+        return self.until > now
 
-class SiteSettings(Document, frozen=True, tag="site"):
+
+class SiteSettings(SettingsDocument, frozen=True, tag="site"):
     """Settings for the services that a site's devices offer to their LAN."""
 
     site: Annotated[Name, Since(6)]

@@ -33,13 +33,13 @@ from edge.documents import (
     RestrictedKeys,
     Revocation,
     Secret,
-    SiteSettings,
     Tombstone,
     Trust,
     Upgrade,
     Voters,
     Voucher,
 )
+from edge.documents.base import SettingsDocument
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.trust import grants
@@ -182,7 +182,7 @@ class Ledger:
     def quiet(self, now: float) -> Mapping[str, float]:
         """Return the sites in a maintenance window, each with its end time."""
         windows = self.newest(Maintenance)
-        return {site: each.until for site, each in windows.items() if each.until > now}
+        return {site: each.until for site, each in windows.items() if each.is_in_force(now)}
 
     @property
     def plan(self) -> Plan | None:
@@ -354,9 +354,9 @@ class Ledger:
         match document:
             case Voucher() | Deployment() | Integration() | Upgrade() | Revocation():
                 self.signed[document.stream] = signers
-            case Voters() | SiteSettings():
+            case SettingsDocument():
                 self.signed[document.stream] = signers
-            case Tombstone() | Control() | Maintenance() if not self.me:  # saves a device's memory
+            case Tombstone() | Control() if not self.me:  # saves a device's memory
                 self.signed[document.stream] = signers
             case Tombstone():
                 self.signed.pop(document.stream, None)

@@ -13,14 +13,21 @@ from functools import cache
 from msgspec import structs
 
 from edge import envelope
-from edge.documents import Control, Maintenance, Node, SiteSettings, Tombstone, Voters, Voucher
+from edge.documents import (
+    Control,
+    Node,
+    Tombstone,
+    Voucher,
+    kinds,
+)
+from edge.documents.base import SettingsDocument
 from edge.sealing import Signer
 from edge.trust import approvals, authority
 from edge.trust.judge import judge
 from edge.trust.ledger import Ledger
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
-CountersignedDocument = Voucher | Node | Voters | SiteSettings | Maintenance | Control | Tombstone
+CountersignedDocument = Voucher | Node | SettingsDocument | Control | Tombstone
 """The kinds that a person can check from one line. The others hold code, secrets or credentials."""
 DeviceVersions = Iterable[tuple[str, Iterable[tuple[str, int]]]]
 """Each device's name, with the names and versions of the documents that it reports."""
@@ -98,9 +105,9 @@ def _documents_in_use(ledger: Ledger, now: float) -> Iterator[CountersignedDocum
     tokens = {ledger.members[each].member.voucher for each in devices}
     yield from (each for each in ledger.vouchers.values() if each.id in tokens)
     yield from (ledger.nodes[each] for each in devices if each in ledger.nodes)
-    yield from ledger.voters.values()
-    yield from ledger.newest(SiteSettings).values()
-    yield from (each for each in ledger.newest(Maintenance).values() if each.until > now)
+    for shape in kinds.STORED_DOCUMENT_TYPES:
+        if issubclass(shape, SettingsDocument):
+            yield from (each for each in ledger.newest(shape).values() if each.is_in_force(now))
     for name, command in ledger.controls.items():
         if name in ledger.deployments and ledger.deployments[name].version == command.target:
             yield command

@@ -3,8 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge.api.bundles import ExportedDevice, ImportedReport, SiteExport, WorkloadRevision
-from edge.documents import Assignment, Operator, Report, schemas
-from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents import Assignment, Operator, Report, kinds, schemas
 from edge.names import NodeName
 from edge.text_utils import join_truncated
 from edge.trust import Accepted, Refused, Verdict, authority, evidence
@@ -111,12 +110,13 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     held = {each.stream: each for each in status.latest.report.held} if status.latest else {}
     since = (held["trust"].version,) if "trust" in held else (0,)
     yield from _split(each for each in cache.trust if each.counter > since)
-    yield from _split(_cached(state, ["revocation", f"node/{status.device}"]))
+    own = status.filter_readable(_cached(state, kinds.streams_for("device", status.device)))
+    yield from _split((*_cached(state, ["revocation"]), *own))
     names = offline_sites.deployment_names([assignment])
     names |= {each.deployment for each in (status.latest.report.replicas if status.latest else ())}
     names |= {each.split("/")[1] for each in held if each.startswith(("deployment/", "secret/"))}
     plan = state.ledger.plans.get(status.site)
-    streams = [RESTRICTED_KEYS_STREAM]
+    streams = kinds.streams_for("fleet")
     streams += site_messages.plan_document_names(state.ledger, plan) if plan else ()
     streams += (f"deployment/{name}" for name in sorted(names))
     needed = messages.prepend_rollback_revisions(cache, _cached(state, dict.fromkeys(streams)))

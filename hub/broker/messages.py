@@ -20,8 +20,7 @@ import msgspec
 
 from edge import envelope, topics
 from edge.api.alerts import Alerts
-from edge.documents import Assignment, Report, schemas
-from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents import Assignment, Report, kinds, schemas
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
@@ -202,8 +201,8 @@ def _needed_streams(device: str, assigned: list[str], report: Report | None) -> 
     held = [each.stream for each in report.held] if report else []
     running = [each.deployment for each in report.replicas] if report else []
     streams = [
-        f"node/{device}",
-        RESTRICTED_KEYS_STREAM,
+        *kinds.streams_for("device", device),
+        *kinds.streams_for("fleet"),
         *(f"{DEPLOYMENT_PREFIX}{name}" for name in assigned),
         *sorted({f"{DEPLOYMENT_PREFIX}{name}" for name in running}),
         *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),

@@ -15,8 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct
 
 from edge import topics
-from edge.documents import Plan
-from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents import Plan, kinds
 from edge.names import FleetName, deployment_of
 from edge.trust import Ledger
 from hub.broker import messages
@@ -90,9 +89,8 @@ def plan_document_names(ledger: Ledger, plan: Plan) -> tuple[str, ...]:
 def _site_document_names(plan: Plan) -> tuple[str, ...]:
     deployments = (f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan))
     return (
-        f"voters/{plan.site}",
-        f"site/{plan.site}",
-        RESTRICTED_KEYS_STREAM,
+        *kinds.streams_for("site", plan.site),
+        *kinds.streams_for("fleet"),
         *dict.fromkeys(deployments),
     )
 

@@ -22,16 +22,14 @@ from edge.documents import (
     Member,
     Node,
     Report,
-    RestrictedKeys,
     Revocation,
     Secret,
     Session,
-    SiteSettings,
     Tombstone,
     Trust,
     Upgrade,
-    Voters,
     Voucher,
+    kinds,
 )
 from edge.errors import WireError
 from edge.trust import Accepted, Known, Refused, grants, judge, succession
@@ -229,27 +227,40 @@ def affected_nodes(bundle: DocumentBatchResult, state: HubState) -> frozenset[st
     """Return the names of the devices that the accepted documents affect."""
     names: set[str] = set()
     for verdict in bundle.accepted_documents:
+        names.update(_recipients(state, verdict.document.stream))
         match verdict.document:
-            case Node() | Member():
+            case Member():
                 names.add(verdict.document.name)
             case Secret():
                 member = state.ledger.members.get(verdict.document.recipient)
                 names.update([member.member.name] if member else [])
             case Revocation():
                 names.update(enrolment.revoked_device_names(state.ledger))
-            case Voters() | SiteSettings():
-                plan = state.ledger.plans.get(verdict.document.site)
-                names.update(each.name for each in (plan.members if plan else ()))
             case Deployment() | Tombstone():
                 names.update(_holders(state, verdict.document.stream))
             case Upgrade():
                 reports = (each.report for each in state.reports.values())
                 names.update(each.node for each in reports if can_read_upgrades(each))
-            case Integration() | RestrictedKeys():
+            case Integration():
                 names.update(state.ledger.names)
             case Control():
                 names.update(_holders(state, f"deployment/{verdict.document.name}"))
     return frozenset(names)
+
+
+def _recipients(state: HubState, stream: str) -> Iterable[str]:
+    """Return the names of the devices that get a document according to its kind."""
+    ledger = state.ledger
+    kind = kinds.find_kind(stream)
+    subject = stream.partition("/")[2]
+    match kind.recipients if kind else None:
+        case "fleet":
+            return ledger.names
+        case "site" if subject in ledger.plans:
+            return (each.name for each in ledger.plans[subject].members)
+        case "device" if subject in ledger.members:
+            return (ledger.members[subject].member.name,)
+    return ()
 
 
 def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Result:

@@ -56,6 +56,10 @@ def _schema_ref(document_type: type[Document]) -> JsonObject:
     return {"$ref": f"#/components/schemas/Signed{document_type.__name__}"}
 
 
+def _types_for(recipients: kinds.Recipients) -> list[type[Document]]:
+    return [each for kind in kinds.kinds_for(recipients).values() for each in kind.types]
+
+
 def _bundle(*document_types: type[Document]) -> JsonObject:
     items = {"anyOf": [_schema_ref(each) for each in document_types]}
     array = {"type": "array", "maxItems": envelope.BUNDLE_COUNT_MAX, "items": items}
@@ -129,7 +133,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
     "desired": _hub_to_device(
         "A device's desired state, with the signed deployments that it does not have yet.",
         _bundle(
-            documents.Node,
+            *_types_for("device"),
+            *_types_for("fleet"),
             documents.Deployment,
             documents.Tombstone,
             documents.Control,
@@ -146,7 +151,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
             documents.Voucher,
             documents.Member,
             documents.Node,
-            documents.Voters,
+            *_types_for("site"),
+            *_types_for("fleet"),
             documents.Deployment,
             documents.Plan,
         ),

@@ -25,7 +25,7 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.documents import Operator, RestrictedKey, Scope, Trust
+from edge.documents import Operator, RestrictedKey, Scope, Trust, kinds
 from edge.errors import ConfigError, EdgeError
 from edge.health import signers
 from edge.sealing import SigningKey, can_seal, is_key
@@ -281,7 +281,7 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
     if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.operator_public_key != key:
         try:
             ledger = fleet.snapshot.documents(
-                *DEVICE_DOCUMENT_PREFIXES, "voters/", "site/", "deployment/"
+                *DEVICE_DOCUMENT_PREFIXES, *kinds.SETTINGS_PREFIXES, "deployment/"
             )
             return leftovers.find_documents_signed_by_key(ledger, key)
         except EdgeError as error:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import assert_never
 
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from edge import trust
 from edge.ctl.fleet import leftovers, rejections
@@ -16,12 +16,12 @@ from edge.documents import (
     Control,
     Maintenance,
     Node,
-    SiteSettings,
     Tombstone,
     Voters,
     Voucher,
     kinds,
 )
+from edge.documents.base import SettingsDocument
 from edge.errors import ConfigError
 from edge.text_utils import join_truncated
 from edge.trust import (
@@ -36,10 +36,7 @@ from edge.trust import (
 )
 from edge.trust.succession import CountersignedDocument
 
-REVIEWED_PREFIXES = (
-    *DEVICE_DOCUMENT_PREFIXES,
-    *("voters/", "site/", "maintenance/", "deployment/", "control/"),
-)
+REVIEWED_PREFIXES = (*DEVICE_DOCUMENT_PREFIXES, *kinds.SETTINGS_PREFIXES, "deployment/", "control/")
 """The documents that decide what needs a countersignature, in the order of verification."""
 ALL_PREFIXES = REVIEWED_PREFIXES + tuple(
     prefix
@@ -92,11 +89,11 @@ class Review(Struct, frozen=True, kw_only=True):
                 members = self.ledger.members
                 voters = (members[e].member.name if e in members else e for e in document.voters)
                 return f"voters of site {document.site}: {', '.join(voters)}"
-            case SiteSettings():
-                return f"settings of site {document.site}: DNS {'on' if document.dns else 'off'}"
             case Maintenance():
                 until = tables.format_time(document.until)
                 return f"maintenance of site {document.site}: until {until}"
+            case SettingsDocument():
+                return _describe_settings(document)
             case Control():
                 return f"rollout of {document.name}: {document.action} revision {document.target}"
             case Tombstone():
@@ -104,6 +101,16 @@ class Review(Struct, frozen=True, kw_only=True):
                 return f"deletion of {document.name}, which is still on {devices}"
             case _:
                 assert_never(document)
+
+
+def _describe_settings(document: SettingsDocument) -> str:
+    values = []
+    for name, value in asdict(document).items():
+        if isinstance(value, bool):
+            values.append(f"{name} {'on' if value else 'off'}")
+        elif value != "" and name not in {"fleet", "site", "version", "issued_at"}:
+            values.append(f"{name} {value}")
+    return f"settings of {document.stream.replace('/', ' ')}: {', '.join(values)}"
 
 
 def _settings(document: Voucher | Node) -> str:

@@ -14,16 +14,17 @@ from edge.documents import (
     Deployment,
     Document,
     Integration,
-    Maintenance,
     Member,
     Node,
     Secret,
     Tombstone,
     Voucher,
 )
+from edge.documents.base import SettingsDocument
 from edge.errors import WireError
 from edge.registry.access import LOGIN_SECRET_PREFIX
-from edge.trust import Accepted, Ledger, Refused, authority
+from edge.trust import Accepted, Ledger, Refused, authority, operator_rules
+from edge.trust.succession import CountersignedDocument
 
 EXPECTED_REJECTIONS = frozenset(
     {
@@ -37,16 +38,13 @@ EXPECTED_REJECTIONS = frozenset(
 )
 """The (document kind, reason) pairs that cause no warning."""
 REMEDY_BY_KIND = {
-    **dict.fromkeys(
-        ("voucher", "node", "voters", "site", "maintenance", "control", "tombstone"),
-        "run `edgectl operator countersign {operator}`",
-    ),
     "deployment": "an operator must deploy it again with `edgectl deploy FILE`",
     "secret": "run `edgectl secret set {name} --from-file FILE`",
     "integration": "enable or disable it with `edgectl integrations`",
     "upgrade": "replace it with `edgectl upgrade`",
     "revocation": "the next `edgectl token revoke` or `edgectl node revoke` signs it again",
 }
+"""How to replace each kind that operators sign and that cannot be countersigned."""
 
 
 class Rejection(Struct, frozen=True, kw_only=True):
@@ -140,7 +138,8 @@ def _is_revoked(device: str, rejected: Rejections, ledger: Ledger) -> bool:
 def explain_rejection(rejection: Rejection) -> str:
     """Return why a document was rejected and, if its key has lapsed, the remedy."""
     verdict = rejection.verdict
-    if not (rejection.is_lapsed and rejection.document) or verdict.kind not in REMEDY_BY_KIND:
+    is_by_operator = type(rejection.document) in operator_rules.RULES
+    if not (rejection.is_lapsed and rejection.document and is_by_operator):
         return verdict.problem
     cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
     cause += ")" * (cause.count("(") - cause.count(")"))
@@ -149,10 +148,12 @@ def explain_rejection(rejection: Rejection) -> str:
 
 def format_remedy(document: Document, operator: str) -> str:
     """Return how to replace a document that a removed or expired operator signed."""
+    if isinstance(document, CountersignedDocument):
+        return f"run `edgectl operator countersign {operator}`"
     name = getattr(document, "name", "")
     if isinstance(document, Secret) and name.startswith(LOGIN_SECRET_PREFIX):
         return "if it is still needed, repeat `edgectl registry login` or `mirror`"
-    return REMEDY_BY_KIND[documents.kind_of(type(document))].format(name=name, operator=operator)
+    return REMEDY_BY_KIND[documents.kind_of(type(document))].format(name=name)
 
 
 def format_title(document: Document | None) -> str:
@@ -185,8 +186,8 @@ def is_obsolete(  # noqa: PLR0911 - one for each kind
             return not isinstance(newest, Deployment) or newest.version != document.target
         case Node():  # a rejected enrolment has its own warning
             return document.device not in ledger.members or ledger.is_revoked(document.device)
-        case Maintenance():
-            return document.until <= now
+        case SettingsDocument():
+            return not document.is_in_force(now)
         case Integration():
             return not document.is_on
         case _:

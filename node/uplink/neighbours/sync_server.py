@@ -10,8 +10,7 @@ from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
 from edge import documents, envelope
-from edge.documents import Plan
-from edge.documents.kinds import TRUST_LISTS
+from edge.documents import Plan, kinds
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
@@ -31,7 +30,10 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
     ``missing`` names the documents whose newest version is damaged and must be fetched again.
     """
     site = ledger.site_of(ledger.me)
-    streams = {*TRUST_LISTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
+    streams = {
+        *_site_wide_streams(site),
+        *filter(kinds.is_shared, kinds.streams_for("device", ledger.me)),
+    }
     streams |= {e for e in ledger.heads if e.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS}
     streams -= deletions.unlisted_documents(ledger)
     if (plan := ledger.plan) is not None:
@@ -62,11 +64,17 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
     site = ledger.site_of(ledger.me)
     if site != ledger.site_of(neighbour) or ledger.is_revoked(neighbour):
         return False
-    if kind in {"plan", "voters"}:
-        return about == site
     if kind in DEPLOYMENT_DOCUMENT_KINDS:
         return _may_run(neighbour, about, ledger)
-    return stream in TRUST_LISTS or kind in {"member", "node"}
+    if kind in kinds.kinds_for("device"):
+        return kinds.is_shared(stream)
+    return kind == "member" or stream in _site_wide_streams(site)
+
+
+def _site_wide_streams(site: str) -> set[str]:
+    """Return the names of the documents that all devices of a site share."""
+    declared = (*kinds.streams_for("fleet"), *kinds.streams_for("site", site))
+    return {*kinds.TRUST_LISTS, f"plan/{site}", *filter(kinds.is_shared, declared)}
 
 
 def build_document_batch(request: ChunkRequest, ledger: Ledger, read: DocumentReader) -> bytes:

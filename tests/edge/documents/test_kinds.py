@@ -4,6 +4,7 @@ import pytest
 
 from edge import trust
 from edge.documents import kinds
+from edge.documents.base import SettingsDocument
 from tests.support import builders as a
 from tests.support import deploy_keys
 
@@ -49,3 +50,18 @@ def test_streams_start_with_their_kinds_prefix():
 
 def test_an_unlisted_kind_keeps_one_version():
     assert kinds.versions_to_keep("certificate/n1") == 1
+
+
+def test_a_documents_name_is_the_one_under_which_its_recipients_get_it():
+    subjects = {"fleet": "", "site": "home", "device": N1.id}
+    for each in ONE_OF_EACH:
+        recipients = kinds.find_kind(each.stream).recipients
+        if recipients in subjects:
+            assert each.stream in kinds.streams_for(recipients, subjects[recipients])
+
+
+def test_settings_are_found_by_their_prefixes_and_can_be_signed_again():
+    for each in ONE_OF_EACH:
+        is_settings = isinstance(each, SettingsDocument)
+        assert each.stream.startswith(kinds.SETTINGS_PREFIXES) == is_settings
+        assert not is_settings or {"version", "issued_at"} <= set(each.__struct_fields__)

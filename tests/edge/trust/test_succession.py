@@ -1,7 +1,5 @@
 """Every kind of document that an operator signs has a remedy after the operator's removal."""
 
-from typing import get_args
-
 from edge import documents
 from edge.ctl.fleet import countersigning, rejections
 from edge.trust import operator_rules, succession
@@ -13,8 +11,8 @@ REMOVAL = a.signed(a.trusted(2, operators=(a.operator("next"),)))
 
 def test_every_kind_has_a_remedy_that_matches_what_is_countersigned():
     for shape in operator_rules.RULES:
-        remedy = rejections.REMEDY_BY_KIND[documents.kind_of(shape)]
-        assert ("countersign" in remedy) == issubclass(shape, succession.CountersignedDocument)
+        has_remedy = documents.kind_of(shape) in rejections.REMEDY_BY_KIND
+        assert has_remedy != issubclass(shape, succession.CountersignedDocument)
 
 
 def test_every_countersigned_kind_is_fetched_and_found():
@@ -24,7 +22,8 @@ def test_every_countersigned_kind_is_fetched_and_found():
         (*a.enrolled(N1), *map(a.signed, (*signed, a.control(), deletion)), REMOVAL)
     )
     (lapsed,) = succession.lapsed_documents(ledger, a.NOW, [deletion]).values()
-    assert set(map(type, lapsed)) == set(get_args(succession.CountersignedDocument))
+    expected = {e for e in operator_rules.RULES if issubclass(e, succession.CountersignedDocument)}
+    assert set(map(type, lapsed)) == expected
     assert all(each.stream.startswith(countersigning.REVIEWED_PREFIXES) for each in lapsed)
 
 
