@@ -18,6 +18,7 @@ from edge.documents.base import (
     Recipient,
     Scheduling,
     SecretName,
+    SettingsDocument,
     Subject,
     Threshold,
 )
@@ -105,6 +106,7 @@ __all__ = [
     "SecretName",
     "SecretValue",
     "Session",
+    "SettingsDocument",
     "SiteMember",
     "SiteSettings",
     "Subject",

@@ -13,6 +13,7 @@ from edge.api.conditions import condition_rows
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.documents import schemas
+from node.desired.report_size import fit_report
 from tests.support import builders as a
 
 N1 = a.Device("n1")
@@ -44,6 +45,14 @@ def test_too_many_and_too_long_conditions_do_not_invalidate_a_report():
     report = replace(REPORT, replicas=(conditions.add(STATUS, *[long] * 50),))
     received = a.decode_unverified(a.signed(report))[0]
     assert conditions.find_promotion(received.replicas[0]) == PROMOTION
+
+
+def test_an_oversized_report_gives_up_its_conditions_and_says_so():
+    large = conditions.add(STATUS, conditions.create("later", "kind", text="x" * 4000))
+    report = replace(REPORT, replicas=(large,) * 300, schemas=(schemas.CONDITIONS_CAPABILITY,))
+    fitted = fit_report(report)
+    assert fitted.replicas == (replace(large, conditions=()),) * 300
+    assert not fitted.schemas
 
 
 @pytest.mark.long
