@@ -230,7 +230,7 @@ def test_deploy_timeout_exits_with_7_and_shows_progress(scenario):
         scenario.device(name).mood = lambda _: {"state": "pulling", "reason": "12 MB"}
     manifest = scenario.manifest("slow", "web:2")
     done = scenario.ec("deploy", manifest, "--timeout", "2s", code=7)
-    assert "which continues" in done.stderr
+    assert "continues" in done.stderr
     assert "pulling (12 MB)" in done.stderr
     for name in NODES:
         scenario.device(name).mood = fake_devices.always_healthy

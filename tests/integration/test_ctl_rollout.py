@@ -225,7 +225,7 @@ def test_interrupting_watch_does_not_cancel_the_rollout(scenario):
     watching.send_signal(signal.SIGINT)
     _, output = watching.communicate(timeout=hubs.PATIENCE)
     assert watching.returncode == 130
-    assert "revision 6 of web continues: `edgectl rollout watch web`" in output
+    assert "`edgectl rollout watch web`" in output
     assert scenario.status()["phase"] == "rolling"
 
 

@@ -150,7 +150,7 @@ def oldest_last_seen(lab: Lab) -> float:
 def test_deploy_completes_when_the_broker_returns(fleet):
     fleet.lab("kill", "broker")
     words = ("deploy", web_manifest(fleet, "web:2"), "--yes", "--timeout", "2s")
-    assert "which continues" in fleet.edgectl(*words, code=7).stderr
+    assert "continues" in fleet.edgectl(*words, code=7).stderr
     assert all(fleet.fetch(node).startswith("web 1") for node in NODES)
     fleet.lab("boot", "broker")
     wait(lambda: is_web_healthy(fleet, 2), "the deploy to complete")

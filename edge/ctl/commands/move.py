@@ -113,7 +113,8 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
     running = [
         (row.name, status)
         for row in rows.nodes
-        for status in (row.data or () if row.reporting else ())
+        if row.reporting
+        for status in row.data or ()
         if moves.is_in_progress(status) and deployment_of(status.slots[0]) == deployment_of(unit[0])
     ]
     for node, status in running:

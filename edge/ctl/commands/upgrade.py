@@ -273,7 +273,7 @@ def _watch(
 ) -> UpgradeProgress:
     """Return the final progress of a successful upgrade; with ``opts``, stream the changes."""
     view = live.create_progress_view()
-    shown = None
+    shown: UpgradeProgress | None = None
 
     def show(status: UpgradeProgress, progress: Progress) -> None:
         nonlocal shown

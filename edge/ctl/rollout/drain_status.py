@@ -234,9 +234,9 @@ def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> 
     if "@" in row.slot:
         return PER_DEVICE_DRAIN_MESSAGE
     deployment = deployments.get(row.deployment)
-    for workload in deployment.workloads if deployment else ():
+    if deployment is None:
+        return "leaves this device: its deployment was deleted, or cannot be verified here"
+    for workload in deployment.workloads:
         if workload.name == row.workload:
             return DRAIN_MESSAGES[workload.failover]
-    if deployment is not None:
-        return f"runs revision {row.revision}, and is drained by that revision's settings"
-    return "leaves this device: its deployment was deleted, or cannot be verified here"
+    return f"runs revision {row.revision}, and is drained by that revision's settings"

@@ -180,7 +180,9 @@ class Bridge(Struct, kw_only=True):
             obstacle=lambda status: status if isinstance(status, str) else "",
             max_interval=POLL_INTERVAL,
         )
-        poller = loop.periodic(lambda: self._query(node, may_be_switching=may_be_switching))
+        poller: loop.Poller[DeviceStatus | str] = loop.periodic(
+            lambda: self._query(node, may_be_switching=may_be_switching)
+        )
         status = loop.wait(answer, poller, timeout)
         assert isinstance(status, DeviceStatus)  # noqa: S101 - text is an obstacle
         return status
