@@ -111,6 +111,7 @@ def _service_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> 
     checks = {
         f"has revision {run.version}": facts.has_content(run, workload),
         "is not healthy": facts.was_ready(run),
+        "has an old secret": facts.has_secret(run),
         "breaks its constraints": run.node in facts.allowed_devices(run.slot, workload),
         "was not drained": facts.devices[run.node].scheduling != "drained",
     }

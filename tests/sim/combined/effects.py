@@ -40,6 +40,13 @@ def check_removed(facts: Facts, name: str, kept: set[str], began_at: float) -> I
             yield f"{run.slot} still runs on {run.node}"
 
 
+def check_rotated(facts: Facts, name: str, index: int, began_at: float) -> Iterator[str]:
+    for run in _settled_runs(facts, began_at):
+        is_service = deployment_of(run.slot) == name and run.attempt is None
+        if is_service and not run.was_stopped and not facts.has_secret(run, index):
+            yield f"{run.slot} has an old secret on {run.node}"
+
+
 def check_drained(facts: Facts, device: str, began_at: float) -> Iterator[str]:
     for run in _settled_runs(facts, began_at):
         if run.node == device:

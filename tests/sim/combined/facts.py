@@ -10,10 +10,9 @@ from edge.documents import Control, Deployment, Document, Node, Secret, Tombston
 from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
 from edge.sim import fleet
-from edge.sim.device.runtime import ContainerRun
+from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
 from edge.sim.simulation import Simulation
-from tests.sim.combined.manifests import FAULT_VARIABLE
 
 SAMPLE_INTERVAL = 0.2
 """Seconds between two looks at the devices; no fault is shorter."""
@@ -33,6 +32,8 @@ class Facts:
         self.devices = {each.name: each for each in simulation.hub.state.ledger.nodes.values()}
         self.secrets: dict[str, dict[str, Secret]] = defaultdict(dict)
         """Deployment → device name or "" for the operator → its copy of the secret."""
+        self.secret_values: dict[str, list[bytes]] = defaultdict(list)
+        """The values that each deployment's secret has had, oldest first."""
         self.disturbed_at = dict.fromkeys(simulation.nodes, -RECOVERY_SECONDS)
         """When each device was last down, out of reach or hit by another fault."""
         simulation.kernel.at(3.0, self._sample)
@@ -68,11 +69,16 @@ class Facts:
 
     def workload(self, run: ContainerRun) -> Workload:
         """Return the workload from which a container was created."""
-        revision = self.revisions[deployment_of(run.slot), run.version]
-        return next(each for each in revision.workloads if each.name == workload_of(run.slot))
+        assert run.workload is not None
+        return run.workload
 
     def has_content(self, run: ContainerRun, workload: Workload) -> bool:
         return content(self.workload(run)) == content(workload)
+
+    def has_secret(self, run: ContainerRun, since: int = -1) -> bool:
+        """Return whether a container that needs the secret has a value from this index on."""
+        values = self.secret_values[deployment_of(run.slot)][since:]
+        return not self.workload(run).secrets or any(e in values for e in run.secrets.values())
 
     def was_ready(self, run: ContainerRun) -> bool:
         return run.ready_at <= (run.ended_at or self.now) and not is_bad(self.workload(run))

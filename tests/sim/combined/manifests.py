@@ -9,13 +9,13 @@ from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.errors import ManifestError
+from edge.sim.device.runtime import FAULT_VARIABLE
 
 Table = dict[str, Any]
 WORKLOAD_NAMES = ("api", "cache", "db", "queue", "web")
 VOLUME_NAMES = ("data", "files", "logs")
 ROLES = ("back", "front")
 SECRET = "token"
-FAULT_VARIABLE = "SIM_FAULT"
 MAX_WORKLOADS = 3
 GROUP_KEYS = ("every", "failover", "rejoin", "require", "sites")
 """The keys on which co-located workloads must agree."""

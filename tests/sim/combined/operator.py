@@ -183,8 +183,15 @@ class RandomOperator:
         self._run("rollout-control", f"rollout {action} {name}")
 
     def _set_secret(self, name: str, feature: str = "secret-set") -> None:
-        Path("secret").write_text(f"value {len(self.processes)}")
-        self._run(feature, f"secret set {name}/{SECRET} --from-file secret --yes {TIMEOUT}")
+        values = self._facts.secret_values[name]
+        index = len(values)
+        values.append(b"value %d" % index)
+        Path("secret").write_bytes(values[index])
+
+        def check(process: Process) -> Iterator[str]:
+            return effects.check_rotated(self._facts, name, index, process.began_at)
+
+        self._run(feature, f"secret set {name}/{SECRET} --from-file secret --yes {TIMEOUT}", check)
 
     def _drain(self, name: str) -> None:
         facts = self._facts
