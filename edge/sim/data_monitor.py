@@ -5,7 +5,7 @@
 * ``unreported``: a replica lacks copied rows that a reachable device has, and nothing alerts.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import permutations
 
@@ -31,6 +31,8 @@ class DataMonitor:
     oracle: DataOracle
     hub: SimHub
     nodes: Mapping[str, SimDevice]
+    must_keep_data: Callable[[ContainerRun], bool] = lambda _: True
+    """Returns False for a replica that the operator has allowed to run without its data."""
     _writers: dict[SiteVolume, list[ContainerRun]] = field(default_factory=dict)
     """The containers that have written to each volume, in the order of their starts."""
     _outdated: dict[tuple[str, SiteVolume, str], int] = field(default_factory=dict)
@@ -64,6 +66,7 @@ class DataMonitor:
             is_promoted = (run.node, volume) in self._promoted
             self._promoted.discard((run.node, volume))
             may_be_empty = volume in self._emptied or self._is_restored_and_alone(run.node, volume)
+            may_be_empty = may_be_empty or not self.must_keep_data(run)
             self._restored.discard((run.node, volume))
             if mounted.files.is_empty:
                 self._emptied.discard(volume)
@@ -137,7 +140,7 @@ class DataMonitor:
     ) -> Iterator[tuple[SimDevice, ContainerRun, SiteVolume, set[int]]]:
         """Yield the copied rows that a replica lacks, unless an alert names a volume with them."""
         for node in online:
-            for run in node.containers.running.values():
+            for run in filter(self.must_keep_data, node.containers.running.values()):
                 for volume, mounted in node.mounted_volumes(run).items():
                     missing = self.oracle.copied_rows(volume).difference(mounted.files.rows)
                     if missing and (unreported := missing - self._rows_in_reported_volumes()):

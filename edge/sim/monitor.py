@@ -8,7 +8,8 @@ from itertools import pairwise
 
 from edge import decoding
 from edge.documents import Deployment
-from edge.names import deployment_of, workload_of
+from edge.names import deployment_of
+from edge.placement import slot_kinds
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
 from node.device.journal import MAX_EVENTS
@@ -71,8 +72,11 @@ class InvariantMonitor:
 
     def _was_removed(self, slot: str) -> bool:
         """Return whether a revision has dropped a replica, which makes devices forget its term."""
-        own = (v for k, v in sorted(self.signed.items()) if k[0] == deployment_of(slot))
-        present = [any(e.name == workload_of(slot) for e in each.workloads) for each in own]
+        own = {k[1]: v.workloads for k, v in self.signed.items() if k[0] == deployment_of(slot)}
+        present = [
+            any(slot_kinds.workload_has_replica(each, slot) for each in own.get(number, ()))
+            for number in range(max(own, default=0) + 1)  # a deletion has a number, too
+        ]
         return (True, False) in pairwise(present)
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:

@@ -112,7 +112,7 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
         if each.attempt is None or workload is None or workload.run is None:
             continue
         where = f" on {each.node}" if workload.failover == "available" else ""
-        key = (each.attempt.run, where)
+        key = (f"{each.attempt.run} of {each.slot}", where)
         starts.setdefault(key, []).append(each)
         has_succeeded = any(earlier.exit_code == 0 for earlier in starts[key][:-1])
         is_done = workload.failover == "none" and has_succeeded

@@ -6,9 +6,10 @@ It reads neither the scheduler's decisions nor the devices' reports.
 from collections import defaultdict
 from collections.abc import Iterator
 
+from edge import control_labels
 from edge.documents import Control, Deployment, Document, Node, Secret, Tombstone
 from edge.model import Workload
-from edge.names import deployment_of, parts_of, workload_of
+from edge.names import deployment_of, parts_of
 from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
@@ -36,6 +37,8 @@ class Facts:
         """The values that each deployment's secret has had, oldest first."""
         self.disturbed_at = dict.fromkeys(simulation.nodes, -RECOVERY_SECONDS)
         """When each device was last down, out of reach or hit by another fault."""
+        self._has_left_data = False
+        simulation.injector.data_monitor.must_keep_data = self._must_keep_data
         simulation.kernel.at(3.0, self._sample)
 
     @property
@@ -53,6 +56,7 @@ class Facts:
                 self.controls[document.name, document.target].append(document.action)
             case Node():
                 self.devices[document.name] = document
+                self._has_left_data |= control_labels.drain_leaves_data(document.labels)
             case Secret():
                 device = self.simulation.environment.names.get(document.recipient, "")
                 self.secrets[deployment_of(document.name)][device] = document
@@ -118,6 +122,20 @@ class Facts:
         devices = self.simulation.nodes.values()
         return {each.name for each in devices if each.storage.find_volumes(deployment, names)}
 
+    def _must_keep_data(self, run: ContainerRun) -> bool:
+        """Return whether every revision with a replica's volumes has promised to keep its data."""
+        revisions = (e for e in self.revisions.values() if e.name == deployment_of(run.slot))
+        for revision in revisions:
+            users = [
+                e for e in revision.workloads if any(v.source in run.volumes for v in e.volumes)
+            ]
+            group = revision.workloads if revision.together else users
+            if not users or any(each.replicate for each in group):
+                continue
+            if self._has_left_data or not all(map(_stays_with_data, group)):
+                return False
+        return True
+
     def _sample(self) -> None:
         simulation = self.simulation
         network = simulation.network
@@ -141,6 +159,11 @@ def is_bad(workload: Workload) -> bool:
 
 def signed_at(document: Deployment | Node | Secret) -> float:
     return document.issued_at - fleet.SIM_START_TIME
+
+
+def _stays_with_data(workload: Workload) -> bool:
+    is_unconstrained = not (workload.every or workload.require or workload.sites)
+    return workload.failover == "none" and workload.replicas <= 1 and is_unconstrained
 
 
 def _matches(device: Node, workload: Workload) -> bool:

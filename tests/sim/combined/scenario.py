@@ -10,7 +10,7 @@ from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.combined import convergence, edgectl, manifests
+from tests.sim.combined import convergence, diagnosis, edgectl, manifests
 from tests.sim.combined.convergence import Gap
 from tests.sim.combined.facts import RECOVERY_SECONDS, Facts
 from tests.sim.combined.incidents import Incidents
@@ -63,6 +63,8 @@ class CombinedRun:
                     process.kill()
         for gap in gaps:
             self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
+        for problem in diagnosis.current_problems(self.simulation.hub):
+            self.simulation.log("problem", "hub", f"{problem.kind.title}: {problem.summary}")
         violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
         return CombinedResult(
             problems=(*runner.check_safety(self.simulation), *violations),
@@ -102,7 +104,8 @@ class CombinedRun:
             self.operator.continue_rollouts()
             self._advance(CHECK_INTERVAL)
             gaps = convergence.find_gaps(self.facts)
-            unexplained = [f"not converged: {each}" for each in gaps if not each.causes]
+            problems = diagnosis.current_problems(self.simulation.hub) if gaps else []
+            unexplained = list(diagnosis.find_unexplained(gaps, problems))
             is_settled = has_passed and not unexplained and not self.operator.is_waiting
             if is_settled or self.facts.now > deadline:
                 return gaps, unexplained

@@ -1,0 +1,45 @@
+"""Checks that the fleet's own list of problems names the cause of each infeasible request."""
+
+from collections.abc import Iterable, Iterator
+
+from edge import health
+from edge.health.problems import Kind, Problem
+from edge.names import deployment_of
+from edge.sim.hub import SimHub
+from hub.api import health_rows
+from tests.sim.combined.convergence import Cause, Gap
+
+KINDS_BY_CAUSE = {
+    Cause.BAD_REVISION: {
+        Kind.REPLICA_FAILING,
+        Kind.REPLICA_UNHEALTHY,
+        Kind.CRASH_LOOP,
+        Kind.JOB_FAILED,
+    },
+    Cause.NO_DEVICE: {Kind.REPLICA_UNSCHEDULABLE, Kind.NO_MATCHING_DEVICE},
+    Cause.NO_SECRET: {Kind.SECRET_MISSING, Kind.SECRET_UNDELIVERED},
+    Cause.DATA_ELSEWHERE: {Kind.REPLICA_UNSCHEDULABLE, Kind.MOVE_FAILED, Kind.VOLUME_LEFT_BEHIND},
+    Cause.JOB_INTERRUPTED: {Kind.JOB_FAILED},
+    Cause.MOVE_INTERRUPTED: {Kind.MOVE_FAILED},
+    Cause.ROLLOUT_HALTED: {
+        Kind.ROLLOUT_BLOCKED,
+        Kind.ROLLOUT_STALLED,
+        Kind.ROLLOUT_FAILED,
+        Kind.ROLLOUT_INCOMPLETE,
+    },
+}
+
+
+def current_problems(hub: SimHub) -> list[Problem]:
+    problems = health.find_problems(health_rows.collect_rows(hub.state, hub.now))
+    return [each for each in problems if each.needs_attention]
+
+
+def find_unexplained(gaps: Iterable[Gap], problems: list[Problem]) -> Iterator[str]:
+    """Yield the gaps that are feasible, or for which the deployment has no matching problem."""
+    for gap in gaps:
+        kinds = {e.kind for e in problems if e.subject.deployment == deployment_of(gap.subject)}
+        if not gap.causes:
+            yield f"not converged: {gap}"
+        elif not any(kinds & KINDS_BY_CAUSE[each] for each in gap.causes):
+            yield f"cause not reported: {gap}: {', '.join(sorted(gap.causes))}"
