@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
+from edge.rollout.admission import Admission
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import lot
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
@@ -172,12 +173,9 @@ def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
     """Return the replicas that fit in the disruption budget, taking earlier waves first."""
-    rollout = inputs.rollout
     scope = inputs.scope
-    # With a budget of zero, the new replica starts beside the old one.
-    free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
+    admission = _admission(inputs, usage)
     unavailable = {unit.slot for unit in usage.counted}
-    sites = _SiteLimiter(rollout, usage)
     outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}
     down = [unit for unit in usage.counted if unit.slot not in usage.changing]
     may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
@@ -196,10 +194,14 @@ def _select(
         is_alone = (is_repair or len(units) > 1) and is_idle and is_first
         if not counted:
             starting |= members
-        elif (is_alone or costs <= max(0, free)) and sites.has_room_for(counted[0], is_repair):
+            continue
+        unit = counted[0]
+        # Two unhealthy units must not wait for each other.
+        waits_for_down = unit.healthy and not is_repair
+        blocker = admission.site_blocker(unit.site, unit.node, waits_for_down=waits_for_down)
+        if (is_alone or admission.has_room(costs)) and not blocker:
             starting |= members
-            sites.add(counted[0])
-            free -= costs
+            admission.admit(unit.site, unit.node, costs)
             is_first = False
     return frozenset(starting)
 
@@ -218,27 +220,15 @@ def _update_groups(
     yield from groups.values()
 
 
-class _SiteLimiter:
-    """Limits a rollout to one unavailable device per site, if it uses ``group_by = "site"``."""
-
-    def __init__(self, rollout: Rollout, usage: _BudgetUsage) -> None:
-        self._is_enabled = rollout.group_by == "site"
-        self._changing: dict[str, set[str]] = {}
-        self._unavailable: dict[str, set[str]] = {}
-        for unit in usage.counted if self._is_enabled else ():
-            self._unavailable.setdefault(unit.site, set()).add(unit.node)
-            if unit.slot in usage.changing:
-                self._changing.setdefault(unit.site, set()).add(unit.node)
-
-    def has_room_for(self, unit: RolloutReplica, is_repair: bool) -> bool:
-        # Two unhealthy units must not wait for each other.
-        blockers = self._unavailable if unit.healthy and not is_repair else self._changing
-        return not blockers.get(unit.site, set()) - {unit.node}
-
-    def add(self, unit: RolloutReplica) -> None:
-        if self._is_enabled:
-            self._changing.setdefault(unit.site, set()).add(unit.node)
-            self._unavailable.setdefault(unit.site, set()).add(unit.node)
+def _admission(inputs: RolloutInput, usage: _BudgetUsage) -> Admission:
+    allowed = max_unavailable(inputs.rollout, inputs.scope)
+    admission = Admission(allowed, is_one_per_site=inputs.rollout.group_by == "site")
+    for unit in usage.counted:
+        if unit.slot in usage.changing:
+            admission.admit(unit.site, unit.node)
+        else:
+            admission.count_down(unit.site, unit.node)
+    return admission
 
 
 def _is_exempt(memory: RolloutProgress, unit: RolloutReplica) -> bool:

@@ -22,6 +22,8 @@ from edge.documents import Assignment, Deployment, Report, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName
 from edge.rollout import replacement, waves
+from edge.rollout.admission import Admission
+from edge.rollout.health_timer import HealthTimer
 from edge.runs import dependencies
 from edge.secret_rotation import RotationState
 from edge.trust import Ledger
@@ -40,9 +42,8 @@ class Turn(Struct, frozen=True, kw_only=True):
 
     started_at: float
     has_failed: bool = False
-    healthy_since: float | None = None
-    """For an older device: since when it has been healthy with this number of ``restarts``."""
-    restarts: int = 0
+    health: HealthTimer = HealthTimer()
+    """The bake time of an older device, which cannot measure it."""
 
 
 class Rotation(Struct, frozen=True, kw_only=True):
@@ -138,8 +139,10 @@ def withheld_secrets(
 
     Values are withheld unless released, so a restarted hub sends none before its first decision.
     """
+    if status.latest is None:
+        return frozenset()
     withheld = set()
-    for held in status.latest.report.held if status.latest else ():
+    for held in status.latest.report.held:
         kind, _, rest = held.stream.partition("/")
         name, _, rest = rest.partition("/")
         deployment = ledger.deployments.get(name) if kind == "secret" else None
@@ -318,11 +321,12 @@ class _Step:
         if down:
             states = {device.reported[slot].state for _, slot in down if slot in device.reported}
             is_failing = "backing-off" in states or self.now >= turn.started_at + self.deadline
-            return replace(turn, healthy_since=None, has_failed=turn.has_failed or is_failing)
+            return replace(turn, health=HealthTimer(), has_failed=turn.has_failed or is_failing)
         restarts = sum(each.restarts for slot, each in device.reported.items() if slot in slots)
-        if turn.healthy_since is None or restarts != turn.restarts:
-            return replace(turn, healthy_since=self.now, restarts=restarts)
-        return turn if self.now < turn.healthy_since + rules.bake_time(self.deployment) else None
+        health = turn.health.observe(self.now, is_healthy=True, process=restarts)
+        if health != turn.health:
+            return replace(turn, health=health)
+        return None if health.has_passed(rules.bake_time(self.deployment), self.now) else turn
 
     def _is_stopped(self) -> bool:
         """Return whether a replica has failed with the newest values."""
@@ -341,10 +345,16 @@ class _Step:
         rollout = self.deployment.rollout
         assert rollout is not None  # noqa: S101 - the rotation is staged
         replicas = sum(len(each.places) for each in self.devices.values())
-        allowed = max(1, waves.allowed(rollout.max_unavailable, replicas))
+        allowed = waves.allowed(rollout.max_unavailable, replicas)
+        admission = Admission(allowed, is_one_per_site=rollout.group_by == "site")
+        max_turns = admission.limit if self.has_passed else 1
         rotating = self._counted_turns()
         recent = (key for key, at in self.down_since.items() if self.now < at + self.deadline)
         down = [node for node, _ in recent if node not in self.turns]
+        for device in rotating:
+            admission.admit(device.status.site, device.status.name)
+        for node in down:
+            admission.count_down(self.devices[node].status.site, node)
 
         def order(device: _Device) -> tuple[int, bool, int, int, str]:
             users = self._outdated_users(device)
@@ -357,15 +367,12 @@ class _Step:
         for device in sorted(waiting, key=order):
             node = device.status.name
             site = device.status.site
-            has_room = len(rotating) < (allowed if self.has_passed else 1) and (
-                node in down or len(rotating) + len(down) < allowed
-            )
-            if has_room and rollout.group_by == "site":
-                has_room = all(each.status.site != site for each in rotating)
-            if has_room or self._is_being_replaced(device):
+            cost = 1 - down.count(node)  # a device in its turn counts once
+            has_room = admission.has_room(cost) and not admission.site_blocker(site, node)
+            if (has_room and len(rotating) < max_turns) or self._is_being_replaced(device):
                 self.turns[node] = Turn(started_at=self.now)
                 rotating.append(device)
-                down = [each for each in down if each != node]
+                admission.admit(site, node, cost)
 
     def _is_being_replaced(self, device: _Device) -> bool:
         """Return whether a rollout replaces a container here; the new one may need the values."""
@@ -396,5 +403,5 @@ class _Step:
             yield turn.started_at + self.deadline
             if self.devices[name].outdated:
                 yield min(self.now + RECEIPT_CHECK_INTERVAL, turn.started_at + self.deadline)
-            if turn.healthy_since is not None:
-                yield turn.healthy_since + rules.bake_time(self.deployment)
+            if turn.health.is_running:
+                yield turn.health.since + rules.bake_time(self.deployment)

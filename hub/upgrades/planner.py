@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from edge.api.upgrades import UpgradeDeviceRow, UpgradeProgress, UpgradeWaveRow
 from edge.documents.upgrades import Upgrade, UpgradePermit
+from edge.rollout.admission import Admission
 from edge.rollout.waves import allowed, finder
 from edge.text_utils import join_truncated
 from edge.units import MINUTE
@@ -227,8 +228,10 @@ class _Planner:
     def _grant_attempts(self, down: Sequence[_Entry]) -> list[_Entry]:
         """Let ready devices switch; return them, and those whose gateway is moving away first."""
         affected = sum(each.state != UpgradeState.UNAFFECTED for each in self.entries)
-        room = max(1, allowed(self.upgrade.rollout.max_unavailable, affected)) - len(down)
-        busy_sites = {each.device.site: each.device.name for each in down}
+        limit = allowed(self.upgrade.rollout.max_unavailable, affected)
+        admission = Admission(limit, is_one_per_site=True)
+        for entry in down:
+            admission.admit(entry.device.site, entry.device.name)
         chosen: list[_Entry] = []
         ready = [
             each
@@ -239,13 +242,13 @@ class _Planner:
         # A retry goes first, because its failure may halt the rollout.
         for entry in sorted(ready, key=lambda e: (e.is_skipped, not e.has_tried, e.wave)):
             device = entry.device
-            if device.site in busy_sites:
-                entry.hold = f"waiting for {busy_sites[device.site]} at the same site"
-            elif len(chosen) >= room:
+            if blocker := admission.site_blocker(device.site, device.name):
+                entry.hold = f"waiting for {blocker} at the same site"
+            elif not admission.has_room():
                 entry.hold = "waiting for other devices (max_unavailable)"
             else:
                 chosen.append(entry)
-                busy_sites[device.site] = device.name
+                admission.admit(device.site, device.name)
                 if device.must_move_gateway and device.status.system != releases.PACKAGE_SYSTEM:
                     entry.hold = "moving the site's gateway to another device"
                 else:

@@ -11,6 +11,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.rollout.health_timer import HealthTimer
 from node.replication import outdated, startup
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
@@ -71,7 +72,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _epoch: int | None = None
     _has_run: bool = False
     """Whether the replicas have run since the last check."""
-    _healthy_since: float | None = None
+    _health: HealthTimer = HealthTimer()
     _reserved: int = -1
     _resend_at: float = 0.0
     _rival_since: float | None = None
@@ -188,11 +189,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if inputs.settings:
             can_sync = not (self.move or record.peer)
             marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
-        if not (inputs.local.is_assigned and inputs.local.is_running and inputs.local.is_healthy):
-            self._healthy_since = None
-        elif self._healthy_since is None:
-            self._healthy_since = inputs.now
-        elif inputs.now >= self._healthy_since + VERIFY_TIME:
+        local = inputs.local
+        is_healthy = local.is_assigned and local.is_running and local.is_healthy
+        self._health = self._health.observe(inputs.now, is_healthy=is_healthy)
+        if self._health.has_passed(VERIFY_TIME, inputs.now):
             marks = replace(marks, is_unverified=False)
         if marks == record.history.marks:
             return None
@@ -302,7 +302,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             move="starting" if is_on_trial else "failed" if record.failure else "",
             target=record.failure.target if record.failure else "",
             is_settled=is_proven and self.schedule.is_complete(standbys, count),
-            is_timed=is_on_trial or (self._healthy_since is not None and is_unverified),
+            is_timed=is_on_trial or (self._health.is_running and is_unverified),
         )
         self._has_run |= inputs.local.is_running
         if self._has_run and not (inputs.local.is_running or inputs.is_busy):

@@ -28,6 +28,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import Failure
 from edge.names import Counter, Short, SlotName, deployment_of
+from edge.rollout.health_timer import HealthTimer
 from node.rollout import failures
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
@@ -107,7 +108,7 @@ class BakeResults(Struct, frozen=True, kw_only=True):
 class _Timer(Struct, frozen=True, kw_only=True):
     version: int
     begun_at: float | None = None
-    healthy_since: float | None = None
+    health: HealthTimer = HealthTimer()
 
 
 class BakeTracker(Struct):
@@ -213,8 +214,8 @@ class BakeTracker(Struct):
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_watched_replicas` has not supplied its criteria yet
             timer = self._update_timer(slot, watch.version, sample, now)
-            if timer.healthy_since is not None:
-                if now >= timer.healthy_since + criteria.healthy_for:
+            if timer.health.is_running:
+                if timer.health.has_passed(criteria.healthy_for, now):
                     passed.append(slot)
                 continue
             has_failed = self.has_failed(slot, watch.version)
@@ -251,8 +252,8 @@ class BakeTracker(Struct):
             criteria = self.criteria.get(slot, NO_BAKE_TIME)
             if criteria.version != timer.version:
                 continue
-            if timer.healthy_since is not None:
-                times.append(timer.healthy_since + criteria.healthy_for)
+            if timer.health.is_running:
+                times.append(timer.health.since + criteria.healthy_for)
             elif timer.begun_at is not None and not self.has_failed(slot, criteria.version):
                 times.append(timer.begun_at + criteria.deadline)
         return min(times, default=None)
@@ -295,10 +296,8 @@ class BakeTracker(Struct):
             sample = None
         if sample and sample.has_begun and timer.begun_at is None:
             timer = replace(timer, begun_at=now)
-        if not (sample and sample.is_healthy):
-            timer = replace(timer, healthy_since=None)
-        elif timer.healthy_since is None:
-            timer = replace(timer, healthy_since=now)
+        is_healthy = sample is not None and sample.is_healthy
+        timer = replace(timer, health=timer.health.observe(now, is_healthy=is_healthy))
         self._timers[slot] = timer
         return timer
 

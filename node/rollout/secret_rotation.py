@@ -20,6 +20,7 @@ from edge import secret_rotation as rules
 from edge.documents import Deployment
 from edge.model import ReplicaStatus
 from edge.names import deployment_of
+from edge.rollout.health_timer import HealthTimer
 from edge.runs import dependencies
 from node.rollout.failures import MAX_REASON_LENGTH
 
@@ -73,9 +74,8 @@ class RotationSample(Struct, frozen=True, kw_only=True):
 
 class _BakeTimer(Struct, frozen=True, kw_only=True):
     started_at: float
-    healthy_since: float | None
-    process_key: str
-    check_at: float
+    health: HealthTimer = HealthTimer()
+    check_at: float = math.inf
 
 
 class SecretRotation(Struct, kw_only=True):
@@ -191,31 +191,26 @@ class SecretRotation(Struct, kw_only=True):
 
     def _bake(self, sample: RotationSample, deployment: Deployment | None, now: float) -> None:
         status = sample.status
-        probed_at = sample.probed_at
         pin = self.pins[status.slot]
-        timer = self._timers.pop(status.slot, None)
-        started_at = timer.started_at if timer else now
-        since = timer.healthy_since if timer and timer.process_key == sample.process_key else None
-        if status.healthy and sample.has_values and probed_at is not None:
-            since = now if since is None else since
-            check_at = since + rules.bake_time(deployment)
-            if status.state == "ready" or (probed_at > since and now >= check_at):
+        timer = self._timers.pop(status.slot, _BakeTimer(started_at=now))
+        is_healthy = status.healthy and sample.has_values and sample.probed_at is not None
+        health = timer.health.observe(now, is_healthy=is_healthy, process=sample.process_key)
+        if is_healthy:
+            check_at = health.since + rules.bake_time(deployment)
+            is_probed = (sample.probed_at or 0.0) > health.since
+            if status.state == "ready" or (is_probed and now >= check_at):
                 self.pins[status.slot] = SecretPin(versions=pin.target)
                 return
         else:
-            since = None
-            late_at = started_at + rules.deadline(deployment)
+            late_at = timer.started_at + rules.deadline(deployment)
             if not pin.problem and (sample.is_failing or now >= late_at):
                 problem = sample.problem or "not healthy within progress_deadline"
                 pin = self.pins[status.slot] = replace(pin, problem=problem[:MAX_REASON_LENGTH])
             check_at = math.inf if pin.problem else late_at
             check_at = now if status.healthy else check_at
-        self._timers[status.slot] = _BakeTimer(
-            started_at=started_at,
-            healthy_since=since,
-            process_key=sample.process_key,
-            check_at=check_at if check_at > now else now + BAKE_POLL_INTERVAL,
-        )
+        if check_at <= now:
+            check_at = now + BAKE_POLL_INTERVAL
+        self._timers[status.slot] = replace(timer, health=health, check_at=check_at)
 
 
 def _with_state(

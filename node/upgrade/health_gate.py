@@ -9,7 +9,8 @@ from node.upgrade.messages import NETWORK_KINDS, Health, Record
 
 HEALTH_MAX_AGE = 30.0
 """Seconds after which a health snapshot shows that the daemon hangs or has exited."""
-ATTEMPTS_MAX, FAILURES_MAX = 3, 2
+FAILURES_MAX = 2
+ATTEMPTS_MAX = 3
 """The limit on attempts keeps a hub that drops connections from causing a reboot loop."""
 _HUB_ROUTES = get_args(Health.__annotations__["hub"])  # from worst to best
 
@@ -65,21 +66,6 @@ def _replica_regression(baseline: Health, health: Health) -> Regression | None:
     names = (name for name, was_healthy in sorted(baseline.replicas.items()) if was_healthy)
     broken = next((name for name in names if not health.replicas.get(name, True)), None)
     return Regression(f"{broken} is not healthy") if broken else None
-
-
-class BakeTimer(Struct, frozen=True, kw_only=True):
-    """Measures for how long one daemon process has been free of regressions."""
-
-    pid: int = 0
-    since: float = 0.0
-
-    def observe(self, pid: int, now: float) -> "BakeTimer":
-        """Return the timer after a check; ``pid`` is 0 if the check found a regression."""
-        return self if pid == self.pid else BakeTimer(pid=pid, since=now)
-
-    def has_passed(self, seconds: float, now: float) -> bool:
-        """Return whether the process has been healthy for that long."""
-        return self.pid != 0 and now - self.since >= seconds
 
 
 def after_rollback(record: Record, regression: Regression) -> Record:

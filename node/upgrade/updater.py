@@ -13,11 +13,12 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.documents.upgrades import Release, Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError, TrustError
+from edge.rollout.health_timer import HealthTimer
 from edge.upgrades import releases
 from node.device.device import STATE_FORMAT_VERSION
 from node.upgrade import capabilities, health_gate
 from node.upgrade.exchange import Exchange
-from node.upgrade.health_gate import BakeTimer, Regression
+from node.upgrade.health_gate import Regression
 from node.upgrade.installer import Installer
 from node.upgrade.messages import Health, Record, Request
 
@@ -170,7 +171,7 @@ class Updater(Struct, kw_only=True):
     def _await_health(self) -> Regression | None:
         """Return None once the daemon has been healthy for long enough, else the last problem."""
         record = self.record
-        timer = BakeTimer()
+        timer = HealthTimer()
         ends_at = record.deadline + (0.0 if self.installer.reboots else self.clock())
         problem = Regression(f"edge-node did not stay up for {record.healthy_for:g} s")
         while True:
@@ -179,8 +180,9 @@ class Updater(Struct, kw_only=True):
             regression = health_gate.find_regression(record.baseline, health, now)
             is_old = health is not None and health.pid == record.baseline.pid
             is_new = self.installer.reboots or not is_old
-            timer = timer.observe(health.pid if health and is_new and not regression else 0, now)
-            if fault := self.installer.find_fault(timer.pid):
+            healthy_pid = health.pid if health and is_new and not regression else 0
+            timer = timer.observe(now, is_healthy=bool(healthy_pid), process=healthy_pid)
+            if fault := self.installer.find_fault(healthy_pid):
                 return Regression(fault)
             if timer.has_passed(record.healthy_for, now):
                 return None

@@ -6,10 +6,11 @@ from msgspec.structs import replace
 
 from edge.documents import Report
 from edge.documents.upgrades import Release, Upgrade, UpgradePermit, UpgradeStatus
+from edge.rollout.health_timer import HealthTimer
 from edge.upgrades import releases, waves
 from node.upgrade import decisions, health_gate, updater
 from node.upgrade.decisions import Step, UpgradeInput
-from node.upgrade.health_gate import BakeTimer, Regression
+from node.upgrade.health_gate import Regression
 from node.upgrade.messages import Health, Record
 
 BOOT_TIME = 60.0
@@ -39,7 +40,7 @@ class Device:
     proofs: tuple[Report, ...] = ()
     previous: Release | None = None
     staged: Release | None = None
-    timer: BakeTimer = BakeTimer()  # noqa: RUF009 - frozen
+    timer: HealthTimer = HealthTimer()  # noqa: RUF009 - frozen
     ends_at: float = 0.0
     boots_at: float = 0.0
     cut_until: float = 0.0
@@ -101,7 +102,7 @@ class Device:
 
     def _activate(self, now: float) -> None:
         record = self.record
-        self.previous, self.timer = record.running, BakeTimer()
+        self.previous, self.timer = record.running, HealthTimer()
         self.record = replace(record, phase="trial", attempts=record.attempts + 1)
         self._start(self.staged, now, record.deadline)
 
@@ -121,7 +122,7 @@ class Device:
                 is_healthy = not regression
                 self.record = health_gate.after_control(record, is_old_release_healthy=is_healthy)
             return
-        self.timer = self.timer.observe(0 if regression else health.pid, now)
+        self.timer = self.timer.observe(now, is_healthy=regression is None)
         if self.timer.has_passed(record.healthy_for, now):
             self.record = replace(record, phase="committed", reason="")
         elif now >= self.ends_at:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from node.upgrade import health_gate
-from node.upgrade.health_gate import BakeTimer, Regression
+from node.upgrade.health_gate import Regression
 from node.upgrade.messages import Health, Record
 
 GOOD = Health(
@@ -38,13 +38,6 @@ def test_what_was_broken_before_or_has_moved_is_no_regression():
     assert health_gate.find_regression(poor, poor, 0.0) is None
     moved = replace(GOOD, neighbours=1, replicas={"new": False})
     assert health_gate.find_regression(GOOD, moved, 0.0) is None
-
-
-def test_a_restart_or_a_regression_restarts_the_bake_time():
-    timer = BakeTimer().observe(7, 0.0).observe(7, 9.0)
-    assert timer.has_passed(10, 10.0)
-    assert not timer.observe(8, 9.0).has_passed(10, 10.0)
-    assert not timer.observe(0, 9.0).has_passed(10, 99.0)
 
 
 def test_a_local_fault_is_final():
