@@ -19,6 +19,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.rollout import all_at_once
 from edge.model import Workload
+from edge.rollout.health_timer import HealthTimer
 from edge.runs import dependencies
 from edge.text_utils import join_truncated
 
@@ -38,7 +39,7 @@ class _History(Struct, kw_only=True):
     settle_for: float
     was_crash_looping: bool
     """Whether a crash loop was already reported when the watch began."""
-    healthy_since: float | None = None
+    health: HealthTimer = HealthTimer()
     failing_since: float | None = None
 
 
@@ -107,7 +108,7 @@ class StabilityTracker(Struct, kw_only=True):
         if has_restarted:
             history.settle_for = SETTLE_AFTER_RESTART_SECONDS
         if has_restarted or not unit.healthy:
-            history.healthy_since = None
+            history.health = HealthTimer()
         if unit.bad and (row.restarts or row.is_marked_unhealthy) and _starts_early(workload):
             if history.failing_since is None:
                 history.failing_since = now
@@ -115,11 +116,10 @@ class StabilityTracker(Struct, kw_only=True):
             return replace(unit, bad=now >= history.failing_since + DEPENDENCY_GRACE_SECONDS)
         if not unit.healthy:
             return unit
-        if history.healthy_since is None:
-            history.healthy_since = now
+        history.health = history.health.observe(now, is_healthy=True)
         is_suspect = history.was_crash_looping and failure is not None
         settle_for = SETTLE_AFTER_CRASH_LOOP_SECONDS if is_suspect else history.settle_for
-        if now >= history.healthy_since + settle_for:
+        if history.health.has_passed(settle_for, now):
             return unit
         self.is_timing = True
         reason = "checking that it stays up" if row.restarts else ""
