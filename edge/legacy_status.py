@@ -18,7 +18,7 @@ from edge.model import Condition, DeviceProblem
 from edge.services import firewalls
 
 if TYPE_CHECKING:  # devices do not load these
-    from edge.api.alerts import Alerts
+    from edge.api.alerts import AlertRow, Alerts
     from edge.api.deployments import Status
     from edge.api.hub import Event
     from edge.api.nodes import NodeRow, ReplicaRow, Replicas
@@ -35,6 +35,7 @@ _ROTATION_PREFIXES = {
     "baking": "secret rotation in progress: ",
     "failed": "secret rotation failed: ",
 }
+_RESOLVING = " (resolving)"
 _EXIT_REGEX = r"ended with exit code (-?\d{1,10})"
 _PROMOTE_REGEX = r"edgectl volumes promote ([\w-]+/[\w-]+)@([\w-]+)(?: (--[\w-]+))?"
 _QUOTED_COMMAND_REGEX = r"`(edgectl [^`]+)`"
@@ -87,10 +88,15 @@ def translate_status(status: "Status") -> "Status":
 def translate_alerts(response: "Alerts") -> "Alerts":
     """Return a hub's alerts with ``is_resolving``, which older hubs put only into the text."""
     alerts = (
-        replace(row, is_resolving=row.is_resolving or row.text.endswith(" (resolving)"))
+        replace(row, is_resolving=row.is_resolving or row.text.endswith(_RESOLVING))
         for row in response.alerts
     )
     return replace(response, alerts=tuple(alerts))
+
+
+def alert_summary(row: "AlertRow") -> str:
+    """Return an alert's text without the mark from which older clients learn that it resolves."""
+    return row.text.removesuffix(_RESOLVING)
 
 
 def translate_event(event: "Event") -> "Event":

@@ -15,6 +15,7 @@ from edge.ctl.hub import http_client
 from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import eligibility, recipients, sealed
 from edge.ctl.secrets.eligibility import SecretEligibility
+from edge.documents import kinds
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.health import FleetRows
 from edge.placement import left_behind
@@ -25,7 +26,7 @@ MQTT_PORT = 8883
 
 def collect_rows(fleet: Fleet) -> FleetRows:
     """Query the hub and connect to the broker, but contact no registry."""
-    others = ("secret/", "deployment/", "voters/", "maintenance/", "site/")
+    others = ("secret/", "deployment/", *kinds.SETTINGS_PREFIXES)
     ledger = fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, *others, warn=False)
     fleet.snapshot.restricted_keys()
     hub = fleet.hub

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from edge import health, rollout_status
-from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
+from edge import health, legacy_status, rollout_status
+from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment
@@ -153,9 +153,7 @@ def _other_problem(problem: Problem) -> Item:
 
 def _alert(row: AlertRow) -> Item:
     state = "resolving" if row.is_resolving else "active"
-    return Item(
-        name=row.kind, state=state, ok=False, detail=row.text.removesuffix(RESOLVING_SUFFIX)
-    )
+    return Item(name=row.kind, state=state, ok=False, detail=legacy_status.alert_summary(row))
 
 
 def _device(row: NodeRow, problems: Sequence[Problem]) -> Item:
