@@ -35,6 +35,14 @@ def test_status_follows_the_fleet(tmp_path):
         assert states() == {"n1": "ready", "web": "healthy", "old": "stopped"}
         assert "stopped" in site.edgectl("status").stdout
 
+        path = tmp_path / "gate.toml"
+        workload = f'image = "{registry.name}/web:1"\nevery = "role=gate"'
+        path.write_text(f'name = "gate"\n[workload.w]\n{workload}')
+        site.edgectl("deploy", str(path), "--allow-unplaced", code=None)
+        assert states()["gate"] == "down"
+        assert "gate/w" in site.edgectl("doctor", code=1).stdout
+        site.edgectl("delete", "gate", "--yes")
+
         site.edgectl("maintenance", "a", "1h")
         devices.lose("n1")
         site.until("web is down", lambda: states()["web"] == "down")

@@ -182,6 +182,15 @@ def test_a_hub_without_upgrades_is_refused(operator, monkeypatch):
     assert (operator.start(), operator.signed) == (1, None)
 
 
+def test_doctor_only_warns_about_a_failure_that_an_abort_has_acknowledged(operator):
+    operator.start()
+    operator.finish(operator.canary, "failed", reason="no route")
+    operator.run("upgrade", "abort", "--yes")
+    operator.run("doctor", "-o", "json")
+    levels = {each["level"] for each in json.loads(operator.out) if each["subject"] == "upgrade"}
+    assert levels == {"warning"}
+
+
 def test_a_failed_canary_fails_the_command_and_the_same_release_can_be_retried(operator):
     operator.start()
     operator.finish(operator.canary, "failed", reason="no route")
