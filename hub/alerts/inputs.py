@@ -1,6 +1,6 @@
 """Inputs of `edge.health` that only the hub has: its credentials, and event counts per hour."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct, field
 
@@ -15,7 +15,7 @@ FLAPPING_WINDOW = 3600.0
 
 
 def issued_credentials(
-    view: FleetView, share_links: Iterable[ShareLink], now: float
+    view: FleetView, share_links: Sequence[ShareLink], now: float
 ) -> Iterator[Credential]:
     """Yield the newest certificate of each device and MQTT client, and the long-lived links."""
     for name in view.statuses:

@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Match, Route
 
-from edge.api.hub import Error, Problem
+from edge.api.hub import Error, ErrorDetail
 from edge.errors import RequestError
 from edge.events.query import EventFilter
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
@@ -94,7 +94,7 @@ async def handle_internal_error(_request: Request, error: Exception) -> Response
 
 
 def error_response(status: int, reason: str, problem: str) -> Response:
-    return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
+    return as_json(Error(error=ErrorDetail(reason=reason, problem=problem)), status)
 
 
 async def read_body(
