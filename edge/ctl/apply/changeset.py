@@ -153,7 +153,7 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
 def _pruned(fleet: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
     """Return deletion records for this folder's deployments whose manifests were removed."""
     in_folder = {each.name for each in folder.manifests}
-    known = fleet.ledger.deployments
+    known = fleet.snapshot.deployments()
     set_name = folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
     if signed and signed.isdisjoint(in_folder):

@@ -65,11 +65,12 @@ def read_manifest_folder(
     is_promoted = bool(folder.fleet.images_from)
     if not (is_promoted or _has_builds(folder)):
         return folder
-    for parsed in pinned if is_promoted else ():
-        for draft in (each for each in parsed.workloads if each.template.deploy_keys):
-            problem = "cannot use `deploy_keys` in a folder with `images_from`"
-            advice = "release to staging, and promote with `edgectl pin`"
-            raise ManifestError(f"{problem}: {advice}", file=parsed.file, line=draft.line)
+    if is_promoted:
+        for parsed in pinned:
+            for draft in (each for each in parsed.workloads if each.template.deploy_keys):
+                problem = "cannot use `deploy_keys` in a folder with `images_from`"
+                advice = "release to staging, and promote with `edgectl pin`"
+                raise ManifestError(f"{problem}: {advice}", file=parsed.file, line=draft.line)
     digests, builds, settings = _read_lock_file(path)
     if is_promoted:
         pinned = tuple(pins.apply_pinned_digests(each, digests) for each in pinned)

@@ -70,11 +70,12 @@ class ImageBuilder(LocalImages):
         drafts = [each for each in self._manifest.workloads if name in {each.image, each.disk}]
         draft = next((each for each in drafts if each.build), drafts[0])
         reference = manifest.reference(name)
-        for deployment in self._fleet.ledger.deployments.values() if reference.digest else ():
-            for image, _ in hub_images.stored_platforms(deployment.workloads).values():
-                digest = hub_images.make_image(reference, image.platforms).digest
-                if (image.reference, digest) == (reference.name, reference.digest):
-                    return image  # as `edgectl show` writes it
+        if reference.digest:
+            for deployment in self._fleet.ledger.deployments.values():
+                for image, _ in hub_images.stored_platforms(deployment.workloads).values():
+                    digest = hub_images.make_image(reference, image.platforms).digest
+                    if (image.reference, digest) == (reference.name, reference.digest):
+                        return image  # as `edgectl show` writes it
         try:
             self._check_hub(name)
             if draft.pinned_build:

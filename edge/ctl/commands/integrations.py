@@ -66,7 +66,6 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
 def disable(opts: GlobalOptions, name: str) -> None:
     """Disable integration NAME and invalidate its token."""
     with open_fleet(opts.context) as fleet:
-        fleet.snapshot.documents("integration/")
         kind = _kind(fleet, name)
         if kind is None:
             raise not_found(f"there is no integration {name!r}; see `edgectl integrations list`")
@@ -107,7 +106,7 @@ def _kind(fleet: Fleet, name: str) -> str | None:
     hub restore or the removal of its signer, so that the integration can still be disabled.
     """
     stream = f"integration/{name}"
-    known: object = fleet.ledger.integrations.get(name)
+    known: object = fleet.snapshot.documents("integration/").integrations.get(name)
     known = known or mqtt_certificates.fetch_unverified_document(fleet, stream)
     if isinstance(known, Integration):
         return known.kind

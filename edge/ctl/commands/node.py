@@ -150,12 +150,12 @@ def drain(
     """
     with open_fleet(opts.context) as fleet:
         devices = _find(fleet, names)
-        fleet.snapshot.deployments()
+        ledger = fleet.snapshot.documents("deployment/")
         rows = fleet.snapshot.replicas()
         node_rows = fleet.snapshot.nodes()
         # A replica whose replacement is starting has two rows, of which the last counts.
         drained_last = sorted(rows, key=lambda row: row.node in names)
-        snapshot = move_checks.take_snapshot(node_rows, drained_last, fleet.ledger)
+        snapshot = move_checks.take_snapshot(node_rows, drained_last, ledger)
         modes = {e: "" if leave_data else move_checks.drain_mode(snapshot, e) for e in names}
         plan = move_checks.plan_drain(snapshot, modes, leave_data=leave_data)
         if plan.staying and any(row.former_slots is None for row in node_rows):
@@ -202,7 +202,6 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
 
     with open_fleet(opts.context) as fleet:
         _find(fleet, names)
-        fleet.snapshot.deployments()
         rows = {row.name: row for row in fleet.snapshot.nodes()}
         for name in dict.fromkeys(names):
             for line in describe_downtime(fleet, rows[name], rows.values()):

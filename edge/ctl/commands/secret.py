@@ -64,7 +64,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
     content = sealed.check_secret_size(_content(source))
     with open_fleet(opts.context) as fleet:
         distributor = prepare_secret_encryption(fleet, prefix=f"{name}/", yes=yes)
-        deployment = fleet.ledger.deployments.get(owner)
+        deployment = fleet.snapshot.deployment(owner)
         if deployment is not None:
             distributor.holders.prompt_for_recipients(deployment, (short,))
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
@@ -84,8 +84,9 @@ def set_secret(  # noqa: PLR0913 - one for each option
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
         users = rotation_status.replicas_using(deployment, short, replicas) if deployment else []
-        for line in rotation_status.describe_effects(deployment, users) if deployment else ():
-            terminal.print_message(line)
+        if deployment is not None:
+            for line in rotation_status.describe_effects(deployment, users):
+                terminal.print_message(line)
         _require_delivered(result)
         if deployment and users and (wait or timeout is not None):
             _wait_for_rotation(fleet, deployment, {each.workload for each in users}, timeout)
@@ -127,7 +128,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
         distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
-        deployments = fleet.ledger.deployments
+        deployments = fleet.snapshot.deployments()
         if deployment and deployment not in deployments:
             raise not_found(f"there is no deployment {deployment!r}; see `edgectl get deployments`")
         unverified = [] if deployment else _unverified_deployments(fleet)
@@ -137,8 +138,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         parts = [] if deployment else [distributor.approve_pending_devices()]
         parts += [distributor.seal_for_deployment(each) for each in selected]
         registries = login_recipients.registry_login_prefixes(selected)
-        if deployment:  # otherwise they were fetched with the secrets
-            registry_logins.fetch_logins(fleet, registries)
+        registry_logins.fetch_logins(fleet, registries)
         for registry in registries:
             parts.append(registry_logins.share_registry_login(distributor, registry, selected))
         count = sum(submit_secrets(fleet, part) for part in parts)
@@ -188,8 +188,6 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 def list_secrets(opts: GlobalOptions) -> None:
     """List secrets and the devices that have them; values are never shown."""
     with open_fleet(opts.context) as fleet:
-        fleet.snapshot.secrets()
-        fleet.snapshot.deployments()
         rows = _rows(fleet)
     lines = []
     for row in rows:
@@ -250,10 +248,10 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
     """Return a row for each secret that is set or that a deployment uses."""
-    ledger = fleet.ledger
+    ledger = fleet.snapshot.secrets()
     used = {
         f"{each.name}/{name}"
-        for each in ledger.deployments.values()
+        for each in fleet.snapshot.deployments().values()
         for name in recipients.secret_names(each)
     }
     return [

@@ -31,9 +31,7 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
     Raises `CommandExit` if the replica would not move.
     """
     name = deployment_of(volume.slot)
-    fleet.snapshot.documents(
-        *DEVICE_DOCUMENT_PREFIXES
-    )  # listing volumes did not fetch their labels
+    fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)  # scheduling uses their signed labels
     deployment = current_revision.fetch_current(fleet, fleet.snapshot.deployments()[name]).effective
     rows = fleet.snapshot.status()
     problem = f"cannot reattach {volume.name}"

@@ -27,7 +27,7 @@ CONNECTION_ERRORS = frozenset({ExitCode.UNREACHABLE, ExitCode.TIMED_OUT})
 
 def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) -> Iterator[str]:
     """Yield a line for each replica that cannot move, and a warning about old neighbours."""
-    deployments = fleet.ledger.deployments.values()
+    deployments = fleet.snapshot.deployments().values()
     workloads = {(d.name, each.name): each for d in deployments for each in d.workloads}
     image_volumes = {each.slot for each in node.volumes or () if each.from_image}
     old = [e.name for e in rows if e.site == node.site and 0 < e.schema < DOWNTIME_SCHEMA]
@@ -51,7 +51,7 @@ def _find_obstacles(
 ) -> dict[str, str]:
     """Return for each replica that may fail over why no neighbour can take it, or ""."""
     peers = [e for e in rows if e.site == node.site]
-    deployments = fleet.ledger.deployments.values()
+    deployments = fleet.snapshot.deployments().values()
     site = SiteSnapshot(
         name=node.site,
         nodes=device_rows.scheduler_views(peers, fleet.ledger),

@@ -47,7 +47,7 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
 
 def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
     """Return the volumes of these devices, or of all devices that the operator may access."""
-    fleet.snapshot.deployments()
+    ledger = fleet.snapshot.documents("deployment/")
     fleet.require_full_operator()
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
@@ -61,13 +61,13 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumesRequest(has_sizes=has_sizes)
     result = fanout.query_devices_in_parallel(fleet, sorted(selected - offline), "volumes", body)
-    listing = merge_device_volume_lists(result, offline, fleet.ledger, fleet.now())
+    listing = merge_device_volume_lists(result, offline, ledger, fleet.now())
     listing = mark_held(listing, rows)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
     replicas = fleet.hub.replicas()
     effective, _ = current_revision.fetch_all_running(fleet, replicas)
-    return mark_left_behind(listing, rows, replicas, fleet.ledger, effective)
+    return mark_left_behind(listing, rows, replicas, ledger, effective)
 
 
 def mark_held(listing: FleetVolumes, nodes: Iterable[NodeRow]) -> FleetVolumes:

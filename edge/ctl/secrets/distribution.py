@@ -235,7 +235,9 @@ class SecretDistributor(Struct, kw_only=True):
 def _require_verified_hosts(fleet: Fleet, deployment: str) -> None:
     """Raise if a deployment's devices would silently keep old secrets for lack of verification."""
     tokens = rejections.lapsed_enrolments(fleet.snapshot.rejected, fleet.ledger)
-    for row in fleet.snapshot.replicas(deployment) if tokens else ():
+    if not tokens:
+        return
+    for row in fleet.snapshot.replicas(deployment):
         if token := tokens.get(row.node):
             problem = f"cannot send the secrets of {deployment} to {row.node}"
             why = f"its join token cannot be verified: {rejections.explain_rejection(token)}"

@@ -32,13 +32,13 @@ class UpgradeSession:
     def __init__(self, fleet: Fleet) -> None:
         """Fetch the state; raise unless the hub has upgrades and this operator may sign one."""
         self.fleet = fleet
-        fleet.snapshot.documents(STREAM)
+        ledger = fleet.snapshot.documents(STREAM)
         if not authority.is_fleet_wide_scope(fleet.local_operator.scope):
             problem = "cannot sign an upgrade: only a fleet-wide operator may upgrade devices"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         self.progress = fleet.hub.get_upgrade_progress()[0] or UpgradeProgress()
-        self.before = fleet.ledger.upgrade
-        self.trusted = self.before if authority.is_upgrade_authorised(fleet.ledger) else None
+        self.before = ledger.upgrade
+        self.trusted = self.before if authority.is_upgrade_authorised(ledger) else None
         """None if its signer was removed: no release of it may then be signed again unseen."""
         self.nodes = [each for each in fleet.snapshot.nodes() if each.state not in OUTSIDE_STATES]
 

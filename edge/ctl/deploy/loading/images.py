@@ -125,7 +125,7 @@ class ManifestImages:
         logins = self._fleet_logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
-        known = origins.manifest_images(self._fleet.ledger.deployments.get(self._manifest.name))
+        known = origins.manifest_images(self._fleet.snapshot.deployment(self._manifest.name))
         copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
         images: dict[str, Image] = {}
         for name, image in resolved.items():
@@ -264,7 +264,7 @@ class ManifestImages:
     @property
     def _deployed(self) -> tuple[Workload, ...]:
         """The workloads of the newest deployed revision; empty before the first deploy."""
-        newest = self._fleet.ledger.deployments.get(self._manifest.name)
+        newest = self._fleet.snapshot.deployment(self._manifest.name)
         return newest.workloads if newest else ()
 
 

@@ -67,13 +67,14 @@ def find_site_conflicts(
             return
         for other, holder, its_sites in published[index + 1 :]:
             common = own_sites & its_sites
-            for port, _, _ in _overlaps(workload, [holder]) if common else ():
-                problem = (
-                    f"{workload.name} and {other.name}/{holder.name} both publish "
-                    f"{ports.format_port(port)} at site {min(common)}, and only one "
-                    "can use the port; choose another host port"
-                )
-                yield SitePortConflict(other, problem)
+            if common:
+                for port, _, _ in _overlaps(workload, [holder]):
+                    problem = (
+                        f"{workload.name} and {other.name}/{holder.name} both publish "
+                        f"{ports.format_port(port)} at site {min(common)}, and only one "
+                        "can use the port; choose another host port"
+                    )
+                    yield SitePortConflict(other, problem)
 
 
 def _overlaps(workload: Workload, others: Iterable[Workload]) -> Iterator[tuple[Port, Port, str]]:

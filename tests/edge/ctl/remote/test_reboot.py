@@ -40,6 +40,9 @@ def test_names_a_replica_that_cannot_move(changes, devices, is_down):
         )
         for n, node in enumerate(nodes[:2], start=1)
     ]
-    fleet = SimpleNamespace(ledger=ledger, snapshot=SimpleNamespace(replicas=lambda: replicas))
+    fleet = SimpleNamespace(
+        ledger=ledger,
+        snapshot=SimpleNamespace(deployments=lambda: ledger.deployments, replicas=lambda: replicas),
+    )
     lines = describe_downtime(fleet, nodes[0], nodes)
     assert ["web/web.1" in line for line in lines] == [True] * is_down
