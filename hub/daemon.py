@@ -72,12 +72,6 @@ With Python's default of 700, one scheduler run on a large fleet triggers many s
 """
 REPORT_FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
-SCHEDULING_INTERVAL = 60.0
-"""Seconds between scheduling decisions when nothing has changed."""
-MIN_SCHEDULING_DELAY = 0.1
-"""Minimum seconds between scheduler runs when a rollout asks for an early run."""
-RESTORE_STATUS_POLL_INTERVAL = 1.0
-"""Seconds between checks whether a hub restored from a backup has recovered its missing data."""
 SCHEDULER_IDLE_TO_BUSY_RATIO = 2.0
 """The pause after each scheduler run, as a multiple of that run's duration."""
 RETRY_DELAY = 1.0
@@ -268,21 +262,12 @@ async def _decide_loop(writer: StateWriter) -> None:
     loop = asyncio.get_running_loop()
     due = writer.queue.decision_due
     while True:
-        await wait_for_event(due, next_scheduling_delay(writer))
+        await wait_for_event(due, writer.next_scheduling_delay())
         due.clear()
         started = loop.time()
         if not await _try_step(writer.run_scheduler):
             due.set()
         await asyncio.sleep((loop.time() - started) * SCHEDULER_IDLE_TO_BUSY_RATIO)
-
-
-def next_scheduling_delay(writer: StateWriter) -> float:
-    """Return the seconds until the next periodic scheduling decision."""
-    if writer.state.recovery.is_recovering:
-        return RESTORE_STATUS_POLL_INTERVAL
-    at = writer.state.next_decision_at
-    remaining = SCHEDULING_INTERVAL if at is None else at - writer.clock()
-    return min(max(remaining, MIN_SCHEDULING_DELAY), SCHEDULING_INTERVAL)
 
 
 async def _renewal_loop(writer: StateWriter, settings: Settings, context: ssl.SSLContext) -> None:

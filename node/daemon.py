@@ -39,6 +39,7 @@ from node.telemetry import endpoint
 from node.telemetry.collector import MetricsCollector
 from node.telemetry.endpoint import CustomMetricsServer
 from node.telemetry.loop import MetricsReporter
+from node.upgrade.exchange import Exchange
 from node.uplink import spool
 from node.uplink.hub_connection import HubConnection
 from node.uplink.hub_proxy import HubProxy
@@ -82,7 +83,7 @@ class _Daemon:
         self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
-        self.services: ServiceRegistry = ServiceRegistry(self)
+        self.services: ServiceRegistry = ServiceRegistry(self, Exchange(settings))
         self.failover: FailoverService = self._build_failover()
         self.hub: HubConnection = self._build_hub_connection()
         self.hub_proxy: HubProxy = HubProxy(
@@ -159,6 +160,9 @@ class _Daemon:
         self.failover.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_last_sent_sequence()
+
+    def clock(self) -> float:
+        return seconds_since_boot()
 
     def handle_desired_change(self) -> None:
         self.wakeup.request_container_refresh()

@@ -12,7 +12,6 @@ from edge.errors import StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.placement import volumes
 from edge.services import site_dns
-from netmesh.mesh import seconds_since_boot
 from node import status
 from node.containers.stored_volumes import StoredVolume
 from node.desired.report import build_report
@@ -40,7 +39,7 @@ class StatusReporter:
         self._boot_features = boot_counter.detect_features()
         self._send_due = asyncio.Event()
         self._volumes = VolumeInventory(
-            daemon.settings.state, self._list_volumes, self._reset_init_jobs
+            daemon.agent.device.store.state, self._list_volumes, self._reset_init_jobs
         )
 
     async def run(self) -> None:
@@ -85,7 +84,7 @@ class StatusReporter:
             "problems": to_builtins(self._agent.problems.current()),
             "bundle": bundles.status if bundles else {},
             "upgrade": to_builtins(self._services.upgrade_status()),
-            "written_at": seconds_since_boot(),
+            "written_at": self._daemon.clock(),
         }
 
     async def build_report(self) -> Report | None:
@@ -129,11 +128,14 @@ class StatusReporter:
             is_for_hub = self._daemon.report_due.is_set() or not self._daemon.status_due.is_set()
             self._daemon.report_due.clear()
             self._daemon.status_due.clear()
-            with suppress(OSError):  # the run folder is full; secrets matter more
-                status.write(self._daemon.settings.run, self.local_status())
+            self._write_status()
             self._services.wake("status")
             if is_for_hub:
                 self._send_due.set()
+
+    def _write_status(self) -> None:
+        with suppress(OSError):  # the run folder is full; secrets matter more
+            status.write(self._daemon.settings.run, self.local_status())
 
     async def _report_loop(self) -> None:
         """Send a status report to the hub after every change, and periodically."""
@@ -176,7 +178,7 @@ class StatusReporter:
             {slot: place.term for slot, place in self._agent.assigned.items()},
             observed.containers,
             activity=({each.id for each in observed.containers}, observed.statuses, secrets),
-            now=seconds_since_boot(),
+            now=self._daemon.clock(),
         )
 
     def _reset_init_jobs(self, removed: VolumeStatus) -> None:

@@ -12,7 +12,6 @@ from edge.blobs.stored_layers import StoredFile
 from edge.documents import Report
 from edge.documents.upgrades import Release, UpgradeStatus
 from edge.model import ReplicaStatus
-from netmesh.mesh import seconds_since_boot
 from node.bundles import context as bundle_context
 from node.containers.container_spec import HostSettings
 from node.containers.podman_runtime import PodmanRuntime
@@ -77,6 +76,8 @@ class DaemonParts(Protocol):
     @property
     def reporter(self) -> StatusSource: ...
     def handle_desired_change(self) -> None: ...
+    def clock(self) -> float:
+        """Return the seconds since boot."""
 
 
 class ServiceRegistry:
@@ -84,12 +85,12 @@ class ServiceRegistry:
 
     _tasks: asyncio.TaskGroup
 
-    def __init__(self, daemon: DaemonParts) -> None:
+    def __init__(self, daemon: DaemonParts, exchange: Exchange) -> None:
         """Declare the services. The daemon's loops need not exist yet."""
         agent = daemon.agent
         self._daemon = daemon
-        self._started_at = seconds_since_boot()
-        self._exchange = Exchange(daemon.settings)
+        self._started_at = daemon.clock()
+        self._exchange = exchange
         self._updater = UpdaterWatcher(agent, self._exchange, daemon.report_due.set)
         self._checked_revision = -1
         self.bundles = LazyService(
@@ -206,15 +207,20 @@ class ServiceRegistry:
             hub=daemon.hub,
             downtime=self._create_upgrade_downtime,
             downloader=self._create_release_downloader,
-            test_system=_test_system,
+            test_system=self._test_system,
             statuses=daemon.reporter.replica_statuses,
             neighbours=lambda: sum(each.state == "alive" for each in mesh.view.peers.values()),
             is_hub_proxy=lambda: daemon.hub_proxy.is_listening,
             on_status_change=daemon.report_due.set,
-            clock=seconds_since_boot,
+            clock=daemon.clock,
         )
         assert self._updater.record is not None  # noqa: S101 - or it would not be needed
         return UpgradeService(context, self._updater.record, self._started_at)
+
+    async def _test_system(self, names: Collection[str] | None) -> dict[str, str]:
+        from node.upgrade import system_tests
+
+        return await asyncio.to_thread(system_tests.run_tests, names)
 
     def _create_upgrade_downtime(self) -> "Coordinator":
         from node.reboot.coordinator import Coordinator
@@ -248,18 +254,17 @@ class ServiceRegistry:
         from node.replication.service import ReplicationService
 
         daemon = self._daemon
-
-        def on_volumes_changed() -> None:
-            daemon.reporter.report_volumes()
-            daemon.wakeup.request_container_refresh()
-
         loop = daemon.failover.failover_loop
         service = ReplicationService(
-            loop, daemon.settings, lambda: daemon.hub.is_connected, on_volumes_changed
+            loop, daemon.settings, lambda: daemon.hub.is_connected, self._on_volumes_changed
         )
         loop.data = service.coordinator
         loop.wakeup.set()
         return service
+
+    def _on_volumes_changed(self) -> None:
+        self._daemon.reporter.report_volumes()
+        self._daemon.wakeup.request_container_refresh()
 
     def _create_copy_commands(self) -> "CopyCommands":
         from node.replication.calls import CopyCommands
@@ -270,9 +275,7 @@ class ServiceRegistry:
         from node.logs.forwarding.service import LogForwarder
 
         daemon = self._daemon
-        return LogForwarder(
-            daemon.agent, daemon.host.logs, seconds_since_boot, daemon.report_due.set
-        )
+        return LogForwarder(daemon.agent, daemon.host.logs, daemon.clock, daemon.report_due.set)
 
     def _create_sharing(self) -> "SharingService":
         from node.images.sharing.service import SharingService
@@ -315,7 +318,7 @@ class ServiceRegistry:
             context=context,
             tasks=self._tasks,
             publish=daemon.hub.publish_session_frame,
-            clock=seconds_since_boot,
+            clock=daemon.clock,
         )
 
     async def _serve_reboot(self, call: "RemoteCall", stream: "CallStream") -> None:
@@ -326,9 +329,3 @@ class ServiceRegistry:
 
         prober = self._daemon.reconciler.health_checks.prober
         await reboot_call.serve(call, stream, self._daemon.failover, prober, is_updater_busy)
-
-
-async def _test_system(names: Collection[str] | None) -> dict[str, str]:
-    from node.upgrade import system_tests
-
-    return await asyncio.to_thread(system_tests.run_tests, names)

@@ -7,6 +7,7 @@ client's last will.
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 from random import Random
 
 from edge.sim.event_loop import SimEventLoop
@@ -30,6 +31,8 @@ class MqttSession:
     on_connection: Callable[[bool], None]
     """Called when the client connects or disconnects."""
     will: tuple[str, bytes] | None = None
+    has_route: Callable[[], bool] = lambda: True
+    """Returns False while a device without an uplink has no neighbour to go through."""
     is_up: bool = False
     timeout_at: float | None = None
     """When the connection will time out, or None while the link is up."""
@@ -89,7 +92,7 @@ class SimBroker:
             self._disconnect(session)
 
     def _check_link(self, session: MqttSession) -> None:
-        is_link_up = self.network.is_connected(session.client, BROKER)
+        is_link_up = self.network.is_connected(session.client, BROKER) and session.has_route()
         now = self.kernel.now
         if not session.is_up:
             if is_link_up and self.rng.random() >= self.network.link_quality.loss:
@@ -111,7 +114,7 @@ class SimBroker:
         session.timeout_at = None
         session.on_connection(True)  # noqa: FBT003 - a callback
         for topic, payload in sorted(self.retained.items()):
-            if _is_subscribed(session, topic):
+            if _is_subscribed(session.topics, topic):
                 self._deliver(session, topic, payload, retained=True)
 
     def _disconnect(self, session: MqttSession) -> None:
@@ -132,7 +135,7 @@ class SimBroker:
         elif retain:
             self.retained.pop(topic, None)
         for _, session in sorted(self.sessions.items()):
-            if session.is_up and _is_subscribed(session, topic):
+            if session.is_up and _is_subscribed(session.topics, topic):
                 self._deliver(session, topic, payload, retained=False)
 
     def _deliver(self, session: MqttSession, topic: str, payload: bytes, *, retained: bool) -> None:
@@ -141,7 +144,7 @@ class SimBroker:
     def _transmit(self, session: MqttSession, arrive: Callable[[], None]) -> None:
         """Deliver over a client's link in order, or queue while the link is down."""
         latency = self.network.tcp_segment_delay(session.client, BROKER)
-        if latency is None:
+        if latency is None or not session.has_route():
             session.pending.append(arrive)
             return
         epoch = session.epoch
@@ -154,8 +157,9 @@ class SimBroker:
         self.kernel.at(session.last_delivery_at, arrived)
 
 
-def _is_subscribed(session: MqttSession, topic: str) -> bool:
-    for pattern in session.topics:
+@lru_cache(maxsize=4096)
+def _is_subscribed(patterns: tuple[str, ...], topic: str) -> bool:
+    for pattern in patterns:
         if pattern == topic:
             return True
         head, plus, tail = pattern.partition("+")

@@ -96,7 +96,7 @@ class DataMonitor:
                 if stored and self._knows_later_owner(node, volume, stored):
                     key = (node.name, volume, stored.identity)
                     self._outdated[key] = self._outdated.get(key, 0) + 1
-        self._check_reports([e for e in working if e.daemon and e.daemon.uplink.session.is_up])
+        self._check_reports([e for e in working if e.daemon and e.daemon.hub.session.is_up])
         self.oracle.kernel.after(POLL_INTERVAL, self._poll)
 
     def _knows_later_owner(self, node: SimDevice, volume: SiteVolume, stored: SimVolume) -> bool:

@@ -87,7 +87,7 @@ class SimFaultInjector:
             "clock": lambda: setattr(node, "clock_offset", fault.value),
             "full": lambda: setattr(node.disk, "is_full", True),
             "address": lambda: self._move(node),
-            "leave": lambda: node.daemon.hand_over_replicas() if node.daemon else None,
+            "leave": lambda: node.daemon.failover.leave() if node.daemon else None,
             "stop": lambda: self._stop(node),
             "drain": lambda: self.operator.set_drained(node.name, is_drained=True),
         }

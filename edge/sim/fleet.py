@@ -85,6 +85,14 @@ class DeviceSpec:
         return _keys(self.key_name)
 
     @property
+    def enrolment_documents(self) -> tuple[bytes, ...]:
+        """Return the signed documents that the device has before its first boot."""
+        return signed_trust_document(), *signed_enrolment(self)
+
+    def empty_ledger(self) -> ledger.Ledger:
+        return ledger.Ledger(fleet=FLEET_NAME, anchor=root_fingerprint(), me=self.id)
+
+    @property
     def facts(self) -> model.Facts:
         """Return the hardware description that the device reports to the hub."""
         return model.Facts(
@@ -251,18 +259,18 @@ def signed_deployment(
 
 
 @functools.cache
-def signed_secret(name: str, device: str) -> bytes:
-    """Return a signed dummy secret called ``name``, encrypted for one device."""
+def signed_secret(name: str, device: str, version: int = 1, content: bytes = b"invented") -> bytes:
+    """Return a signed secret called ``name``, encrypted for one device."""
     recipient = _device(device)
-    text = sealing.to_text(b"invented")
+    text = sealing.to_text(content)
     value = documents.SecretValue(
-        fleet=FLEET_NAME, name=name, version=1, recipient=recipient, value=text
+        fleet=FLEET_NAME, name=name, version=version, recipient=recipient, value=text
     )
     box = sealing.to_text(sealing.seal(decryption_key(device).public, sign_as_operator(value)))
     document = documents.Secret(
         fleet=FLEET_NAME,
         name=name,
-        version=1,
+        version=version,
         recipient=recipient,
         box=box,
         issued_at=SIM_START_TIME,

@@ -58,9 +58,9 @@ class SimPromoter:
         """Have a device check its copy, and then promote it. The timeline shows the result."""
         node = self.operator.nodes[name]
         daemon = node.daemon
-        if daemon and daemon.uplink.session.is_up and self.operator.hub.session.is_up:
+        if daemon and daemon.hub.session.is_up and self.operator.hub.session.is_up:
             daemon.load_driver().coordinator.inspect_copy(request.deployment, request.volume)
-            daemon.call_later(INSPECT_SECONDS, partial(self._finish, node, request))
+            daemon.thread.after(INSPECT_SECONDS, partial(self._finish, node, request))
 
     def _finish(self, node: SimDevice, request: PromoteVolumeRequest) -> None:
         manifest = self.operator.manifests[request.deployment]
@@ -75,7 +75,7 @@ class SimPromoter:
         except ConfigError as error:
             node.log("refused", str(error))
             return
-        node.daemon.wake()
+        node.daemon.handle_desired_change()
         for name in {name for each in group for name in volumes.named_volumes(each)}:
             volume = SiteVolume(node.spec.site, manifest.name, name)
             self.monitor.on_promotion(node.name, volume, allow_empty=request.allow_empty)

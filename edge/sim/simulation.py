@@ -3,8 +3,11 @@
 The same `Scenario` gives the same trace, whatever this process did before.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from edge.model import Workload
 from edge.names import numbered_slot, site_slot
@@ -12,6 +15,7 @@ from edge.placement import slot_kinds
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.data_monitor import DataMonitor
+from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.node import SimDevice, SimEnvironment
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import ContainerRun
@@ -24,6 +28,7 @@ from edge.sim.operator import SimOperator
 from edge.sim.promotions import SimPromoter
 from edge.sim.scenario.scenario import Scenario
 
+MEMORY_FOLDER = Path("/dev/shm")  # noqa: S108 - an fsync takes no time there
 BOOT_JITTER_SECONDS = 1.0
 INVARIANT_CHECK_INTERVAL = 10.0
 
@@ -34,6 +39,8 @@ class Simulation:
     """A running scenario, with all its simulated parts."""
 
     scenario: Scenario
+    folder: Path = FAKE_PATH
+    """Holds the real files of offline bundles and upgrades; see `simulation_with_files`."""
     kernel: SimEventLoop = field(init=False)
     trace: SimTrace = field(default_factory=SimTrace)
     network: SimNetwork = field(init=False)
@@ -141,6 +148,7 @@ class Simulation:
             trace=self.trace,
             container_runs=self.container_runs,
             names={spec.id: spec.name for spec in specs},
+            folder=self.folder,
             oracle=self.oracle,
             check_start=data_monitor.check_start,
             job_failure_rate=self.scenario.job_failure_rate,
@@ -157,3 +165,16 @@ class Simulation:
         for _, node in sorted(self.nodes.items()):
             self.monitor.check_device_invariants(node)
         self.kernel.after(INVARIANT_CHECK_INTERVAL, self._check_devices)
+
+
+@contextmanager
+def simulation_with_files(scenario: Scenario) -> Iterator[Simulation]:
+    """Yield a simulation whose devices can also import offline bundles and be upgraded."""
+    parent = MEMORY_FOLDER if MEMORY_FOLDER.is_dir() else None
+    with TemporaryDirectory(prefix="tutti-sim-", dir=parent) as folder:
+        simulation = Simulation(scenario, Path(folder))
+        try:
+            yield simulation
+        finally:
+            for node in simulation.nodes.values():
+                node.cut_power()  # ends its tasks and its updater's thread

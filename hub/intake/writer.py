@@ -50,6 +50,12 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
 Clock = Callable[[], float]
+SCHEDULING_INTERVAL = 60.0
+"""Seconds between scheduling decisions when nothing has changed."""
+MIN_SCHEDULING_DELAY = 0.1
+"""Minimum seconds between scheduler runs when a rollout asks for an early run."""
+RESTORE_STATUS_POLL_INTERVAL = 1.0
+"""Seconds between checks whether a hub restored from a backup has recovered its missing data."""
 DB_COMMIT_BACKOFF_FACTOR = 4.0
 """After a failed commit, writes are refused for this many times the duration of a state reload."""
 
@@ -214,6 +220,14 @@ class StateWriter:
         if effects.needs_decision:
             await self.run_scheduler()
         return verdict
+
+    def next_scheduling_delay(self) -> float:
+        """Return the seconds until the next periodic scheduling decision."""
+        if self.state.recovery.is_recovering:
+            return RESTORE_STATUS_POLL_INTERVAL
+        at = self.state.next_decision_at
+        remaining = SCHEDULING_INTERVAL if at is None else at - self.clock()
+        return min(max(remaining, MIN_SCHEDULING_DELAY), SCHEDULING_INTERVAL)
 
     async def run_scheduler(self) -> None:
         """Make a scheduling decision, then sign and store the changes."""

@@ -7,7 +7,6 @@ separate file. If the file is missing, the hub infers the replica.
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 
 import msgspec
 
@@ -78,12 +77,12 @@ class VolumeInventory:
 
     def __init__(
         self,
-        folder: Path,
+        folder: StateFolder,
         list_volumes: Callable[[], Awaitable[Iterable[StoredVolume]]],
         on_removed: Callable[[VolumeStatus], None],
     ) -> None:
         """Load the last inventory from the state folder."""
-        self._folder = StateFolder(folder)
+        self._folder = folder
         self._list_volumes = list_volumes
         self._on_removed = on_removed
         self._known = self._folder.load(VOLUME_USAGE_FILE)

@@ -2,7 +2,7 @@
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
@@ -46,7 +46,6 @@ class Coordinator(Struct, kw_only=True):
     """Identifies the upgrade or the call. A new one restarts the limit of the busy probes."""
     is_forced: bool = False
     """Whether to go down whatever objects."""
-    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 
     async def find_blocker(self, *, reboots: bool) -> str:
         """Return why the device must not go down now, or ""."""
@@ -235,8 +234,8 @@ class Coordinator(Struct, kw_only=True):
     async def _wait_for(self, find_blocker: Callable[[], str], within: float) -> str:
         """Wait until there is no blocker; return the last one after the timeout."""
         until = self._now() + within
-        while (blocker := find_blocker()) and self._now() < until:
-            await self.sleep(POLL_INTERVAL)
+        while (blocker := find_blocker()) and self._now() < until:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_INTERVAL)
         return blocker
 
     def _now(self) -> float:

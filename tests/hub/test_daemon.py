@@ -5,6 +5,7 @@ import pytest
 
 from edge.errors import ConfigError
 from hub import daemon
+from hub.intake.writer import StateWriter
 from hub.store.state import HubState
 from tests.support.builders import DAY, HUB, NOW, empty_ledger
 
@@ -65,4 +66,4 @@ def test_next_decision_delay_follows_the_rollout_within_bounds(
 ) -> None:
     hub_state = state(NOW)
     hub_state.next_decision_at = decides_at
-    assert daemon.next_scheduling_delay(FakeWriter(hub_state)) == seconds
+    assert StateWriter.next_scheduling_delay(FakeWriter(hub_state)) == seconds

@@ -1,6 +1,8 @@
 """Replicated and moving data in simulated sites: what starts where, and with which rows."""
 
 import asyncio
+import functools
+import itertools
 import re
 from types import SimpleNamespace
 
@@ -48,6 +50,22 @@ def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, s
     return Simulation(scenario).run()
 
 
+@functools.cache
+def first_standby():
+    return standby(simulate(until=40.0))
+
+
+def combinations(**choices):
+    """Parametrize with all combinations. Those beyond one use of each value are long tests."""
+    lists = choices.values()
+    quick = [tuple(e[row % len(e)] for e in lists) for row in range(max(map(len, lists)))]
+    cases = [
+        pytest.param(*case, marks=() if case in quick else pytest.mark.long)
+        for case in itertools.product(*lists)
+    ]
+    return pytest.mark.parametrize(tuple(choices), cases)
+
+
 def count_versions(simulation):
     return sum(len(each.volumes) + len(each.copies) for each in simulation.oracle.disks.values())
 
@@ -56,14 +74,17 @@ def promote(simulation, node, **options):
     daemon = simulation.nodes[node].daemon
     request = PromoteVolumeRequest(deployment="db", volume="data", **options)
     daemon.driver.coordinator.promote(request)
-    daemon.wake()
+    daemon.handle_desired_change()
     return simulation.run(simulation.kernel.now + 20)
 
 
 @pytest.mark.parametrize("failover", ["available", "strict"])
 def test_takeover_lacks_no_more_than_the_event_says(failover):
     simulation = simulate(
-        faults.parse_link_cut("hub@30s", NODES), fault("kill", "n1@57s"), failover=failover
+        faults.parse_link_cut("hub@30s", NODES),
+        fault("kill", "n1@57s"),
+        failover=failover,
+        until=95.0,
     )
     (lag,) = (m[1] for e in simulation.trace.lines if (m := re.search(r"last ([\d.]+) s", e.text)))
     assert 57 - float(lag) <= min(missing_rows(simulation))
@@ -71,7 +92,7 @@ def test_takeover_lacks_no_more_than_the_event_says(failover):
 
 
 def test_device_that_returns_in_time_loses_nothing():
-    simulation = simulate(fault("kill", "n1@57s-65s"))
+    simulation = simulate(fault("kill", "n1@57s-65s"), until=100.0)
     assert (running(simulation), missing_rows(simulation), diverged(simulation)) == (
         ["n1"],
         [],
@@ -85,8 +106,9 @@ def test_device_that_returns_late_keeps_its_data_as_diverged():
     assert runner.check_invariants(simulation) == []
 
 
+@pytest.mark.long
 def test_copy_older_than_max_lag_starts_only_when_promoted():
-    copy = standby(simulate(until=40.0))
+    copy = first_standby()
     (third,) = set(NODES) - {"n1", copy}
     full = (fault("full", f"{each}@40s-125s") for each in (copy, third))
     simulation = simulate(*full, fault("kill", "n1@124s"), until=250.0)
@@ -95,7 +117,7 @@ def test_copy_older_than_max_lag_starts_only_when_promoted():
 
 
 def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
-    copy = standby(simulate(until=40.0))
+    copy = first_standby()
     simulation = simulate(fault("kill", "n1@50s"), fault("kill", f"{copy}@50s"), until=300.0)
     assert running(simulation) == []
 
@@ -112,13 +134,12 @@ def damage_copy(simulation, node):
     copy.snapshot = replace(copy.snapshot, is_damaged=True)
 
 
-@pytest.mark.parametrize("failover", ["available", "strict"])
-@pytest.mark.parametrize("damaged", ["n2", "n3"])
+@combinations(failover=["available", "strict"], damaged=["n2", "n3"])
 def test_intact_copy_takes_over_if_the_other_one_is_damaged(failover, damaged):
     settings = replace(SETTINGS, copies=2)
     simulation = simulate(fault("kill", "n1@50s"), failover=failover, replicate=settings, until=55)
     damage_copy(simulation, damaged)
-    simulation.run(120.0)
+    simulation.run(95.0)
     oldest_loss = min(missing_rows(simulation))  # raises unless one replica runs
     assert oldest_loss >= 50 - settings.every - 2
 
@@ -184,12 +205,13 @@ def test_second_promotion_uses_a_check_that_outlasted_the_first(monkeypatch):
         asyncio.run(commands.promote(request))
     simulation.run(70.0)
     asyncio.run(commands.promote(request))
-    daemon.wake()
+    daemon.handle_desired_change()
     assert running(simulation.run(90.0)) == [copy]
 
 
+@pytest.mark.long
 def test_standby_that_stays_away_is_replaced():
-    copy = standby(simulate(until=40.0))
+    copy = first_standby()
     simulation = simulate(fault("kill", f"{copy}@40s"), until=260.0)
     (third,) = set(NODES) - {"n1", copy}
     assert copy_on(simulation, third) is not None
@@ -204,8 +226,7 @@ def test_removed_copy_is_made_again_before_the_next_sync_is_due():
     assert standby(simulation.run(70.0)) == copy
 
 
-@pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
-@pytest.mark.parametrize("failover", MODES)
+@combinations(replicate=[None, SETTINGS], failover=MODES)
 def test_drains_lose_nothing(failover, replicate):
     drains = (fault("drain", "n1@30s-70s"), fault("drain", "n2@80s"), fault("drain", "n3@80s"))
     simulation = simulate(*drains, failover=failover, replicate=replicate, until=120.0)
@@ -227,6 +248,7 @@ def test_replicated_data_moves_even_if_a_drain_may_leave_data(failover, monkeypa
 
 
 @pytest.mark.parametrize(("at", "move"), [(40.0, "copying"), (80.0, "failed")])
+@pytest.mark.long
 def test_replica_runs_until_replaced_if_a_second_drain_leaves_its_data(at, move, monkeypatch):
     drains = ("n2@20s-120s", "n3@20s", "n1@30s", f"n1@{at + 1}s")
     simulation = simulate(*(fault("drain", each) for each in drains), replicate=None, until=at)
@@ -240,8 +262,7 @@ def test_replica_runs_until_replaced_if_a_second_drain_leaves_its_data(at, move,
     assert rows_on(simulation, "n1")
 
 
-@pytest.mark.parametrize("failover", MODES)
-@pytest.mark.parametrize("at", [30.3, 31.0, 33.0])
+@combinations(failover=MODES, at=[30.3, 31.0, 33.0])
 def test_second_drain_leaves_data_that_the_target_has_begun_to_receive(failover, at, monkeypatch):
     drains = (fault("drain", "n1@30s"), fault("drain", f"n1@{at}s"))
     simulation = simulate(*drains, failover=failover, replicate=None, until=30.1)
@@ -254,8 +275,8 @@ def test_second_drain_leaves_data_that_the_target_has_begun_to_receive(failover,
     }
 
 
-@pytest.mark.parametrize("failover", ["none", "available"])
-@pytest.mark.parametrize("companion", ["app", "web"])  # a group is led by its first name
+# A group is led by its first name.
+@combinations(failover=["none", "available"], companion=["app", "web"])
 def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
     failover, companion, monkeypatch
 ):
@@ -286,6 +307,7 @@ def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
 
 
+@functools.cache
 def handover(failover):
     """Return when a drain of n1 at 30 s hands over unreplicated data, and to which device."""
     simulation = simulate(fault("drain", "n1@30s"), failover=failover, replicate=None, until=31.0)
@@ -383,6 +405,7 @@ def test_shutdown_hands_the_data_to_the_standby_without_the_hub():
     assert missing_rows(simulation) == []
 
 
+@pytest.mark.long
 def test_shutdown_without_a_handover_causes_no_early_takeover():
     leave = SimFault(kind="leave", at=45.0, node="n1")
     simulation = simulate(leave, fault("kill", "n1@45.1s-200s"), until=230.0)

@@ -110,7 +110,7 @@ def test_promoted_point_replaces_the_original_in_use_and_sets_it_aside(failover)
     source = VolumeVersion(kind="point", id=point.point.id)
     request = PromoteVolumeRequest(deployment="db", volume="data", source=source)
     coordinator.promote(request, (VolumeSpec(name="data"),))
-    node.daemon.wake()
+    node.daemon.handle_desired_change()
     assert running(simulation.run(90)) == ["n1"]
     assert rows_on(simulation, "n1") & newer == set(point.files["data"].rows)
     assert newer <= rows_on(simulation, "n1", "data-diverged-1")

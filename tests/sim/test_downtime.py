@@ -1,9 +1,6 @@
 """Planned downtime in a simulated site, with the real coordinator."""
 
-import asyncio
-import types
-from collections.abc import Coroutine
-from pathlib import Path
+from functools import partial
 
 import pytest
 
@@ -21,11 +18,6 @@ WEB = fake_workload("web", "available", 2, health=HEALTH)
 RECORDER = fake_workload("rec", "strict", 1, health=HEALTH)
 DB = fake_workload("db", "available", 1, volumes=(Volume(source="data", target="/data"),))
 DOWNTIME = 60.0
-
-
-@types.coroutine
-def pause(seconds):
-    yield seconds
 
 
 class Site:
@@ -48,39 +40,29 @@ class Site:
         self.simulation.run(self.now + seconds)
 
     def coordinator(self, node: str, purpose: str = "reboot", **more: bool) -> Coordinator:
-        daemon = self.nodes[node].daemon
-        service = types.SimpleNamespace(
-            agent=daemon.agent,
-            failover_loop=daemon.site,
-            report_due=asyncio.Event(),
-            settings=types.SimpleNamespace(run=Path("/nonexistent")),
-        )
-        return Coordinator(failover=service, prober=None, purpose=purpose, sleep=pause, **more)
+        failover = self.nodes[node].daemon.failover
+        return Coordinator(failover=failover, prober=None, purpose=purpose, **more)
 
-    def finish(self, *calls: Coroutine) -> list[str]:
-        """Run coordinators side by side in simulated time, and return their results."""
-        results = {}
-        while len(results) < len(calls):
-            for call in (each for each in calls if each not in results):
-                try:
-                    call.send(None)
-                except StopIteration as ended:
-                    results[call] = ended.value
-            for daemon in filter(None, (each.daemon for each in self.nodes.values())):
-                daemon.wake()
+    def finish(self, *coordinators: Coordinator, reboots: bool = True) -> list[str]:
+        """Let coordinators begin their downtime side by side, and return their results."""
+        results = [
+            each.failover.thread.spawn(partial(each.begin, reboots=reboots, seconds=DOWNTIME))
+            for each in coordinators
+        ]
+        while not all(each.done() for each in results):
             self.wait(0.2)
-        return [results[each] for each in calls]
+        return [each.result() for each in results]
 
     def begin(self, node: str, purpose: str = "reboot", **more: bool) -> str:
         coordinator = self.coordinator(node, purpose, **more)
-        return self.finish(coordinator.begin(reboots=True, seconds=DOWNTIME))[0]
+        return self.finish(coordinator)[0]
 
     def shut_down(self, node: str) -> None:
         until = self.now + 90
         while blocker := self.begin(node):
             assert self.now < until, blocker
             self.wait(1)
-        self.nodes[node].daemon.hand_over_replicas()
+        self.nodes[node].daemon.failover.leave()
         self.wait(1)
         assert self.nodes[node].daemon.site.status()["handover_ended"]
         self.nodes[node].cut_power()
@@ -163,7 +145,7 @@ def test_a_failure_after_the_downtime_fails_over_at_once():
 @pytest.mark.parametrize("seed", range(5))
 def test_one_of_several_devices_that_ask_at_once_goes(seed):
     site = Site(WEB, seed=seed, link_quality=BAD_NETWORK)
-    calls = (site.coordinator(each).begin(reboots=True, seconds=DOWNTIME) for each in site.nodes)
+    calls = (site.coordinator(each) for each in site.nodes)
     assert site.finish(*calls).count("") == 1
 
 
@@ -211,7 +193,7 @@ def test_a_daemon_upgrade_moves_nothing_and_takes_nothing_over():
         site.coordinator(before[0], "upgrade").end()
         site.wait(5)
         coordinator = site.coordinator(node, "upgrade")
-        assert site.finish(coordinator.begin(reboots=False, seconds=DOWNTIME)) == [""]
+        assert site.finish(coordinator, reboots=False) == [""]
         site.nodes[node].kill_daemon()
         site.nodes[node].start_daemon()
         site.wait(10)
@@ -246,7 +228,7 @@ def test_neighbours_that_ignore_the_notice_take_over_at_shutdown(monkeypatch):
     )
     assert not site.begin(node)
     assert len(site.hosts("web")) == 2
-    site.nodes[node].daemon.hand_over_replicas()
+    site.nodes[node].daemon.failover.leave()
     site.wait(10)
     assert len(site.hosts("web")) == 2
     assert node not in site.hosts("web")

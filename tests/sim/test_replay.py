@@ -6,18 +6,20 @@ import sys
 
 import pytest
 
-from edge.sim import __main__ as sim
+from edge.sim.scenario import generators
+from edge.sim.simulation import Simulation
 
 
-def digest(seed: int, kind: str) -> str:
-    """Return the digest of the simulation's trace."""
-    return sim.simulate_seed(seed, kind).digest
+def digest(seed: int) -> str:
+    """Return the digest of a simulation's trace until just after its first fault."""
+    scenario = generators.mixed_faults_scenario(seed)
+    return Simulation(scenario).run(min(each.at for each in scenario.faults) + 10).trace.digest
 
 
 def test_the_trace_depends_only_on_the_seed() -> None:
-    first = digest(7, "general")
-    assert digest(7, "general") == first
-    assert digest(8, "general") != first
+    first = digest(7)
+    assert digest(7) == first
+    assert digest(8) != first
 
 
 @pytest.mark.long

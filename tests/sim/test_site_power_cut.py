@@ -96,7 +96,7 @@ def test_replica_with_an_image_volume_waits():
     simulation = start(workload()).run(50.0)
     created = simulation.nodes["n1"].containers.created
     created.update({name: replace(each, volumes=("data",)) for name, each in created.items()})
-    simulation.nodes["n1"].daemon.wake()
+    simulation.nodes["n1"].daemon.handle_desired_change()
     assert not has_moved(simulation.run(200.0))
 
 

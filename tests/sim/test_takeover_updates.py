@@ -84,7 +84,7 @@ class Site:
         daemon = self.nodes[name].daemon
         daemon.agent.rollouts.is_catching_up = False
         daemon.agent.receive(envelope.bundle(documents))
-        daemon.wake()
+        daemon.handle_desired_change()
 
     def assert_fails_over(self) -> None:
         ((owner, revision),) = self.running()
@@ -155,7 +155,7 @@ def test_owners_converge_after_a_takeover_was_given_up(mode: str) -> None:
     taker = site.nodes[site.taker].daemon
     taker.site.failover.ownership.owners[SLOT] = ReplicaOwner(device="", term=2)
     taker.agent.assigned.clear()
-    taker.wake()
+    taker.handle_desired_change()
     site.run(1)
     site.nodes[site.taker].cut_power()
     for each in (site.first, site.taker, third):

@@ -9,11 +9,14 @@ from edge.sim.device.disk import SimDisk
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import SimRuntime
+from edge.sim.device.updater import SimDownloader
 from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.fleet import DeviceSpec
 from netmesh.view import Address
 from node.device.journal import Event
+from node.settings import Settings
+from node.upgrade.exchange import Exchange
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,8 +34,11 @@ class DaemonContext:
     address: Callable[[], str]
     on_event: Callable[[Event], None]
     send: Callable[[bytes, Address], None]
-    name_of: Callable[[str], str]
-    """Returns the name of the device with a given ID."""
+    find_uplink: Callable[[], str]
+    """Returns the address of the device through which this one reaches the hub, or ""."""
+    settings: Settings
+    exchange: Exchange
+    downloader: SimDownloader
     instance: str
     """Identifies this start of the daemon, and seeds its random numbers."""
     storage: SimStorage

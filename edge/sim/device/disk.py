@@ -26,7 +26,8 @@ from node.device.store import (
 )
 from node.failover.state_store import STATE_FILE
 
-FAKE_PATH = Path("/simulated")
+FAKE_PATH = Path("/dev/null/simulated")
+"""A path at which nothing can be created, should real I/O ever be attempted."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -199,8 +200,7 @@ class SimDisk(StateStore):
         return not self.is_full
 
     def next_boot_number(self, behind: int = 0) -> int:
-        """Increment the boot counter and return it."""
-        self._require_space()
+        """Increment the boot counter and return it. Like the real one, it works on a full disk."""
         self.content.boots = max(self.content.boots, behind) + 1
         return self.content.boots
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from edge.names import Slot
+from edge.sim.async_loop import WAKE_DELAY
 from edge.sim.device.disk import FAKE_PATH
-from edge.sim.device.main_thread import WAKE_DELAY
 from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
 from node.lease.guard import LeaseFileContent, LeaseGuard

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from edge.names import Slot, deployment_of
+from edge.names import Slot, deployment_of, workload_of
 from edge.sim.device.disk import SimDisk
 from node.device.state_files import StateFolder
 from node.runs.scheduler import JobScheduler
@@ -27,6 +27,13 @@ class SimJobRunStore(JobScheduler, kw_only=True):
         """Delete the records of removed deployments."""
         active = {*deployments, *map(deployment_of, self._jobs)}
         self._delete_records(lambda slot: deployment_of(slot) not in active)
+
+    def forget_job_runs(self, deployment: str, job: str) -> None:
+        def is_obsolete(slot: Slot) -> bool:
+            is_match = (deployment_of(slot), workload_of(slot)) == (deployment, job)
+            return is_match and slot not in self._jobs
+
+        self._delete_records(is_obsolete)
 
     def _delete_records(self, is_obsolete: Callable[[Slot], bool]) -> None:
         files = self.disk.content.files

@@ -82,9 +82,9 @@ class SimMesh:
         """Set which devices belong to the site."""
         self._submit(lambda mesh, now: mesh.set_roster(roster, now))
 
-    def set_links(self, *, is_up: bool) -> None:
+    def set_hub_connectivity(self, *, hub: bool, broker: bool) -> None:
         """Set whether the hub and the broker are reachable."""
-        self._perform(lambda mesh, now: mesh.set_hub_connectivity(hub=is_up, broker=is_up, now=now))
+        self._perform(lambda mesh, now: mesh.set_hub_connectivity(hub=hub, broker=broker, now=now))
 
     def announce(self, key: str, body: bytes) -> None:
         """Gossip a value to all devices, including those that join later."""

@@ -4,30 +4,44 @@ The decisions are made by the real agent, reconcile planner, failover loop and m
 membership.
 """
 
+import shutil
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
+from pathlib import Path
 
+from edge.bundles.reader import OfflineBundle
 from edge.names import deployment_of
 from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
-from edge.sim.device.disk import DiskContent, SimDisk
+from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
+from edge.sim.device.updater import (
+    REBOOT_SECONDS,
+    START_SECONDS,
+    SimDownloader,
+    SimExchange,
+    SimInstaller,
+    SimUpdater,
+)
 from edge.sim.device.volumes import SimFiles, SimStorage, SimVolume
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
-from edge.trust import Accepted, Ledger, judge
+from edge.trust import Accepted, judge
 from netmesh.view import Address
+from node.bundles import documents
+from node.bundles.staging import Staging
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.device.journal import Event
+from node.settings import Settings
 
 DAEMON_START_UPTIME = 5.0
 """CLOCK_BOOTTIME in seconds at which the daemon starts after a boot."""
@@ -37,6 +51,7 @@ TIMELINE_EVENT_KINDS = frozenset(
     {
         "alive", "brake", "clock", "damaged", "dead", "failed", "homeless", "kept",
         "leaving", "moved", "refused", "replication", "run", "takeover", "yielded",
+        "upgrading", "upgraded", "upgrade failed",
     }
 )  # fmt: skip
 """The kinds of device events that appear in the timeline."""
@@ -58,6 +73,7 @@ class SimEnvironment:
     """Called before a container's first write."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
+    folder: Path = FAKE_PATH
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
     """The device at each network address."""
 
@@ -71,7 +87,12 @@ class SimDevice:
     disk: SimDisk = field(init=False)
     containers: SimRuntime = field(init=False)
     ram: SimTmpfs = field(default_factory=SimTmpfs)
+    exchange: SimExchange = field(init=False)
+    downloader: SimDownloader = field(init=False)
+    updater: SimUpdater | None = None
     daemon: SimDaemon | None = None
+    has_uplink: bool = True
+    """Without one, the device reaches the hub through a neighbour that has one."""
     address: str = ""
     booted_at: float = 0.0
     clock_offset: float = 0.0
@@ -92,6 +113,12 @@ class SimDevice:
         shared = self.environment
         self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
+        folder = shared.folder / self.spec.key_name
+        settings = Settings(state=folder / "state", run=folder / "run", mesh_port=fleet.MESH_PORT)
+        self.exchange = SimExchange(settings, lambda: self.starts, self._start_updater)
+        self.downloader = SimDownloader(
+            has_hub=lambda: bool(self.daemon and self.daemon.hub.is_connected)
+        )
         self.containers = SimRuntime(
             host=HostSettings(
                 fleet=fleet.FLEET_NAME,
@@ -107,6 +134,7 @@ class SimDevice:
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,
             on_start=self._start_workload,
+            find_fault=lambda _: "unhealthy" if self.defect == "no-containers" else "",
             create_volume=self._create_volume,
         )
         self.change_address(self.spec.address)
@@ -124,6 +152,26 @@ class SimDevice:
         """Return whether the daemon runs, is not paused, and can save its state."""
         now = self.environment.kernel.now
         return self.daemon is not None and self.daemon.frozen_until <= now and not self.disk.is_full
+
+    @property
+    def defect(self) -> str:
+        """Return the defect of the running release, or ""."""
+        release = self.updater.installer.running if self.updater else None
+        if release is None or release.options.get("on", self.name) != self.name:
+            return ""
+        return release.options.get("defect", "")
+
+    def install_updater(self, system: str) -> None:
+        """Give the device an updater for ``package``, or for the images of a system."""
+        installer = SimInstaller(machine=self, system=system)
+        self.updater = SimUpdater(installer, self.environment.kernel)
+
+    def import_bundle(self, bundle: OfflineBundle, *, has_room: bool = True) -> None:
+        """Import an offline bundle, as `edge-node import` does."""
+        assert self.daemon is not None  # noqa: S101 - the command needs it
+        record = documents.describe_import(bundle, self.daemon.agent.device, has_room=has_room)
+        Staging(self.daemon.settings.state).stage(bundle, record)
+        self.daemon.thread.after(0.0, self.daemon.services.handle_local_request)
 
     def mounted_volumes(self, run: ContainerRun) -> dict[SiteVolume, SimVolume]:
         deployment = deployment_of(run.slot)
@@ -163,7 +211,24 @@ class SimDevice:
         self.ram = SimTmpfs()
         self.containers.start_lease_watchdog()
         self.log("boot", "boots")
+        shutil.rmtree(self.exchange.settings.run, ignore_errors=True)
+        if self.updater:
+            self.updater.installer.choose_boot_slot()
+        self._start_updater()
         self.start_daemon()
+
+    def reboot(self) -> None:
+        """Schedule a shutdown and the next boot."""
+        kernel = self.environment.kernel
+        if self.daemon:
+            self.daemon.thread.after(0.0, self.daemon.failover.leave)
+        kernel.after(START_SECONDS, self.cut_power)
+        kernel.after(REBOOT_SECONDS, self.boot)
+
+    def restart_daemon(self) -> None:
+        """Schedule a restart of the daemon."""
+        self.environment.kernel.after(0.0, self.kill_daemon)
+        self.environment.kernel.after(START_SECONDS, self.start_daemon)
 
     def cut_power(self) -> None:
         """Cut the device's power."""
@@ -172,10 +237,12 @@ class SimDevice:
         self.log("kill", "loses power")
         self.is_on = self.is_asleep = False
         self.kill_daemon()
+        if self.updater:
+            self.updater.kill()
         self.containers.simulate_power_loss()
 
     def start_daemon(self) -> None:
-        if not self.is_on or self.daemon is not None:
+        if not self.is_on or self.daemon is not None or self.defect in {"crash", "brick"}:
             return
         self.starts += 1
         self.daemon = SimDaemon(context=self._daemon_context())
@@ -216,7 +283,7 @@ class SimDevice:
         self.address = address
         by_address[(address, fleet.MESH_PORT)] = self
         if self.daemon is not None:
-            self.daemon.schedule_status_report()
+            self.daemon.report_due.set()
 
     def receive_datagram(self, datagram: bytes, source: Address) -> None:
         """Deliver a datagram to the daemon, if it is running."""
@@ -262,9 +329,25 @@ class SimDevice:
             peer.daemon.load_driver() if shared.network.is_connected(self.name, peer.name) else None
         )
 
+    def _start_updater(self) -> None:
+        if self.updater and self.defect != "brick":
+            self.updater.start()
+
+    def _find_uplink(self) -> str:
+        if self.defect == "no-network":
+            return ""
+        if self.has_uplink:
+            return self.address
+        for peer in self.environment.by_address.values():
+            is_proxy = peer.has_uplink and peer.daemon and peer.daemon.hub.is_connected
+            is_near = peer.spec.site == self.spec.site
+            if is_proxy and is_near and self.environment.network.is_connected(self.name, peer.name):
+                return peer.address
+        return ""
+
     def _wake_daemon(self) -> None:
         if self.daemon is not None:
-            self.daemon.reconciler.wake()
+            self.daemon.wakeup.request_container_refresh()
 
     def _send(self, datagram: bytes, address: Address) -> None:
         shared = self.environment
@@ -296,7 +379,10 @@ class SimDevice:
             address=lambda: self.address,
             on_event=self._on_event,
             send=self._send,
-            name_of=lambda device: shared.names.get(device, ""),
+            find_uplink=self._find_uplink,
+            settings=self.exchange.settings,
+            exchange=self.exchange,
+            downloader=self.downloader,
             instance=f"{self.name} {self.starts}",
             storage=self.storage,
             oracle=shared.oracle,
@@ -306,8 +392,8 @@ class SimDevice:
 
     def _enrol(self) -> None:
         """Write the documents of an enrolled device to the disk."""
-        ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id)
-        for data in (fleet.signed_trust_document(), *fleet.signed_enrolment(self.spec)):
+        ledger = self.spec.empty_ledger()
+        for data in self.spec.enrolment_documents:
             verdict = judge(data, ledger, fleet.SIM_START_TIME)
             assert isinstance(verdict, Accepted), verdict  # noqa: S101 - made here
             ledger.record(verdict)

@@ -7,12 +7,15 @@ import asyncio
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 from edge.errors import EdgeError
+from edge.sim.async_loop import WAKE_DELAY
 from edge.sim.device.disk import FAKE_PATH
-from edge.sim.device.main_thread import WAKE_DELAY, SimMainThread
+from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.runtime import SimRuntime
 from node.containers.actions import Action, ProvideSecrets, Start
+from node.desired.wakeup import Wakeup
 from node.failover.loop import FailoverLoop
 from node.reconcile.core import ReconcilerCore
 from node.reconcile.planner import ActionChain, PlannerInput
@@ -27,19 +30,22 @@ class SimReconciler:
     site: FailoverLoop
     runtime: SimRuntime
     thread: SimMainThread
-    _timer: asyncio.TimerHandle | None = None
+    wakeup: Wakeup
+    puller = SimpleNamespace(retry_failed_pulls=lambda: None)
+    """No pull fails."""
+    health_checks = SimpleNamespace(
+        prober=SimpleNamespace(probe=lambda *_: asyncio.sleep(0, "idle"))
+    )
+    """Answers the ``busy`` probes before a reboot."""
 
-    def wake(self, at: float = 0.0) -> None:
-        """Schedule a pass, by default at once."""
-        at = max(at, self.thread.time() + WAKE_DELAY)
-        if self._timer:
-            if self._timer.when() <= at:
-                return
-            self._timer.cancel()
-        self._timer = self.thread.call_at(at, self._run_pass)
+    async def run(self) -> None:
+        while True:
+            self.wakeup.clear()
+            wake_at = self._run_pass()
+            await asyncio.sleep(WAKE_DELAY)
+            await self.wakeup.wait(wake_at - self.thread.time())
 
-    def _run_pass(self) -> None:
-        self._timer = None
+    def _run_pass(self) -> float:
         core = self.core
         now = self.thread.time()
         desired = core.desired_replicas(now)
@@ -57,14 +63,14 @@ class SimReconciler:
         for chain in result.chains:
             self.thread.spawn(partial(self._perform, chain))
         self.site.wakeup.set()
-        self.wake(result.wake_at)
+        return result.wake_at
 
     def _probe(self, probe: Probe) -> None:
         if self.core.probes.active.get(probe.container.process_key) is not probe:
             return
         now = self.thread.time()
         if self.core.probes.record_result(probe, self.runtime.probe(probe.container.id), now, now):
-            self.wake()
+            self.wakeup.request_replan()
         self.thread.call_at(probe.state.next_at, self._probe, probe)
 
     async def _perform(self, chain: ActionChain) -> None:
@@ -77,7 +83,7 @@ class SimReconciler:
         else:
             self.core.record_success(chain, self.thread.time())
         self.core.in_flight.end(chain.key)
-        self.wake()
+        self.wakeup.request_replan()
 
     async def _act(self, action: Action) -> None:
         if isinstance(action, Start):

@@ -4,13 +4,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
+from types import SimpleNamespace
 
 from msgspec.structs import replace
 
 from edge.errors import EdgeError, TemporaryError
+from edge.model import ReplicaStatus
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimCopy
 from node.containers.stored_volumes import StoredVolume
+from node.lazy_service import OptionalService
 from node.replication import orders, restore_points, role_changes, standbys
 from node.replication.coordinator import DataCoordinator
 from node.replication.models import Snapshot, Unit, VolumeSpec
@@ -35,19 +38,24 @@ class SimTransfer:
 
 
 @dataclass(slots=True, kw_only=True)
-class SimDriver:
+class SimDriver(OptionalService):
     """One daemon's driver. Its orders take time, and end with the daemon at any step."""
 
     context: DaemonContext
     rng: Random
     later: Callable[[float, Callable[[], None]], None]
     """Runs an action after so many seconds, if the daemon is still alive."""
-    wake: Callable[[], None]
     is_alive: Callable[[], bool]
     on_volumes_changed: Callable[[], None]
     coordinator: DataCoordinator = field(init=False)
     _transfers: dict[str, SimTransfer] = field(default_factory=dict)
     """The sync in progress for each unit ID."""
+
+    volumes = SimpleNamespace(invalidate=lambda: None)
+    """In place of the real service's cached listing."""
+
+    def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
+        return self.coordinator.annotate(statuses)
 
     def stored_volumes(self) -> list[StoredVolume]:
         return self.context.storage.listing()
@@ -75,7 +83,6 @@ class SimDriver:
         def report() -> None:
             self._transfers.pop(unit.id, None)
             self.coordinator.finish(unit, result)
-            self.wake()
 
         self._after_step(report)
 
@@ -134,7 +141,6 @@ class SimDriver:
         created = {name: volume.identity for name, volume in local.items()}
         if created != order.created:
             self.coordinator.finish(unit, OrderResult(created=created))
-            self.wake()
             return
         local = {k: v for k, v in local.items() if k in order.offer.snapshot.unit.all_volumes}
         if not local and order.offer.mode == "snapshot":
@@ -165,7 +171,6 @@ class SimDriver:
                 self.context.storage.write_marker(order.marker, unit, snapshot.position)
             delay = self.rng.uniform(*STEP_SECONDS)
             kernel.after(delay, partial(self._complete, unit, transfer, copy))
-        receiver.wake()
 
     def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""

@@ -1,98 +1,63 @@
-"""A simulated daemon's MQTT connection: status reports and relayed gossip datagrams."""
+"""The daemon's real hub connection, on a session of the simulated broker."""
 
-from collections.abc import Callable, Iterable
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections import deque
 
-import msgspec
-
-from edge import documents, topics
-from edge.errors import StoreError
-from edge.model import Neighbour, ReplicaStatus
-from edge.model.replication import DataStatus
-from edge.names import FleetName, NodeName
-from edge.sim import fleet
-from edge.sim.broker import MessageHandler, MqttSession
+from edge import topics
+from edge.mqtt.events import Connected, Disconnected, MqttMessage
+from edge.sim.broker import MqttSession
 from edge.sim.device.context import DaemonContext
-from node.desired import volume_inventory
-from node.desired.agent import Agent
-from node.desired.report import build_report
-from node.desired.report_size import fit_report
+from edge.sim.device.main_thread import SimMainThread
+from node.uplink.hub_connection import HubConnection
 
 
-@dataclass(slots=True, kw_only=True)
-class SimUplink:
-    """The simulated counterpart of a device's connection to the broker."""
+class SimUplink(HubConnection, kw_only=True, dict=True):
+    """Replaces the MQTT client, and the search for a neighbour's hub proxy."""
 
     context: DaemonContext
-    agent: Agent
-    receive: MessageHandler
-    on_connection: Callable[[bool], None]
-    session: MqttSession = field(init=False)
-    _seq: int = 0
-    _boot: int = 0
+    thread: SimMainThread
 
     def __post_init__(self) -> None:
-        """Subscribe to the device's topics."""
-        name = NodeName(self.context.spec.name)
+        self._inbox: deque[Connected | Disconnected | MqttMessage] = deque()
         self.session = MqttSession(
-            client=name,
-            topics=topics.for_node(FleetName(fleet.FLEET_NAME), name),
-            receive=self.receive,
-            on_connection=self.on_connection,
-            will=self._status("offline"),
+            client=self._name,
+            topics=topics.for_node(self._fleet, self._name),
+            receive=self._receive,
+            on_connection=self._on_connection,
+            will=(self._status_topic, b'{"state":"offline"}'),
+            has_route=lambda: self.context.find_uplink() != "",
         )
 
-    def report(
-        self,
-        replicas: tuple[ReplicaStatus, ...],
-        neighbours: Iterable[Neighbour],
-        data: tuple[DataStatus, ...] = (),
-    ) -> bool:
-        """Send a status report to the hub; return False if it should be retried."""
-        if not self.session.is_up:
-            return True
-        if not self._count_boot():
-            return False
-        self._seq += 1
-        report = build_report(
-            self.agent,
-            counter=(self._boot, self._seq),
-            instance=self.context.instance.replace(" ", "-"),
-            address=self.context.address(),
-            replicas=replicas,
-            neighbours=neighbours,
-        )
-        storage = self.context.storage
-        storage.inventory = volume_inventory.volume_statuses(
-            storage.listing(), storage.inventory, self.agent.ledger.deployments, self.agent.assigned
-        )
-        report = msgspec.structs.replace(report, data=data, volumes=storage.inventory)
-        signed = documents.sign(fit_report(report), self.agent.device.identity.sign)
-        topic = topics.report(FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name))
-        return self.context.broker.publish(self.session, topic, signed, retain=True)
+    @property
+    def local_ip_address(self) -> str:
+        return self.context.address()
 
-    def _count_boot(self) -> bool:
-        """Increment the boot counter once per daemon start; return False if the disk is full."""
-        if not self._boot:
-            with suppress(StoreError):
-                self._boot = self.context.disk.next_boot_number()
-        return self._boot > 0
+    @property
+    def is_connected(self) -> bool:
+        return self.session.is_up
 
-    def publish_status(self, state: str) -> None:
-        """Publish the retained online or offline status."""
-        topic, payload = self._status(state)
-        self.context.broker.publish(self.session, topic, payload, retain=True)
+    async def relay_gossip_datagram(self, topic: str, datagram: bytes) -> bool:
+        return await self._publish(topic, datagram, retain=False)
 
-    def _status(self, state: str) -> tuple[str, bytes]:
-        name = NodeName(self.context.spec.name)
-        topic = topics.status(FleetName(fleet.FLEET_NAME), name)
-        return topic, msgspec.json.encode({"state": state})
+    def receive_documents(self, bundle: bytes) -> None:
+        before = self.agent.ledger.revision
+        super().receive_documents(bundle)
+        if self.agent.ledger.revision != before:
+            self.thread.wait_for_disk()
 
-    def relay_gossip_datagram(self, device: str, datagram: bytes) -> None:
-        """Relay a gossip datagram to another device through the MQTT broker."""
-        target = self.context.name_of(device)
-        if target:
-            me = NodeName(self.context.spec.name)
-            topic = topics.mesh(FleetName(fleet.FLEET_NAME), NodeName(target), me)
-            self.context.broker.publish(self.session, topic, datagram, retain=False)
+    async def _publish(self, topic: str, payload: bytes, *, retain: bool) -> bool:
+        return self.context.broker.publish(self.session, topic, payload, retain=retain)
+
+    def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
+        self._enqueue(MqttMessage(topic=topic, payload=payload, retain=is_retained))
+
+    def _on_connection(self, is_up: bool) -> None:
+        uplink = self.context.find_uplink()
+        is_direct = uplink in {"", self.local_ip_address}
+        self._proxy = None if is_direct else (uplink, self.context.settings.mesh_port + 1)
+        event = Connected(session_present=False) if is_up else Disconnected(reason="timed out")
+        self._enqueue(event)
+
+    def _enqueue(self, event: Connected | Disconnected | MqttMessage) -> None:
+        """Keep the order of events, however long each waits for the thread."""
+        self._inbox.append(event)
+        self.thread.after(0.0, lambda: self._on_event(self._inbox.popleft()))

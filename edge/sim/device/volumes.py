@@ -9,7 +9,6 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from edge.model import VolumeStatus
 from edge.placement import data_moves
 from node.containers.stored_volumes import StoredVolume
 from node.replication.lineage import Position
@@ -68,8 +67,6 @@ class SimStorage:
     """Restore points by ID. Drop one that exceeds its bounds in `DataOracle.allow_loss`."""
     markers: dict[str, tuple[Position, frozenset[str]]] = field(default_factory=dict)
     """Name → the last sync that was sent, and the volumes that had files."""
-    inventory: tuple[VolumeStatus, ...] = ()
-    """The volumes as last reported, with the replica that used each."""
 
     def copied_files(self) -> Iterator[SimFiles]:
         """Yield the content of all copies and restore points."""

@@ -8,6 +8,7 @@ from edge.placement import NodeView, left_behind
 from node.containers.stored_volumes import StoredVolume
 from node.desired import volume_inventory
 from node.desired.volume_inventory import VolumeInventory
+from node.device.state_files import StateFolder
 from tests.support import builders
 from tests.support.replicas import a_container, a_replica
 from tests.support.stateful import backup, database
@@ -31,7 +32,7 @@ class Podman:
         return self.stored
 
     def inventory(self, folder):
-        return VolumeInventory(folder, self.volumes, self.removed.append)
+        return VolumeInventory(StateFolder(folder), self.volumes, self.removed.append)
 
 
 def read(inventory, *slots, activity=0):

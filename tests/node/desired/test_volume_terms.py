@@ -8,6 +8,7 @@ from edge.placement import NodeView
 from edge.placement.left_behind import find_left_behind_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.desired.volume_inventory import VolumeInventory
+from node.device.state_files import StateFolder
 from tests.support import builders
 from tests.support.stateful import database
 
@@ -23,7 +24,7 @@ def device(root, name, terms):
         return stored
 
     async def report(term):
-        inventory = VolumeInventory(root / name, list_volumes, print)
+        inventory = VolumeInventory(StateFolder(root / name), list_volumes, print)
         if not stored:
             await inventory.read(NOTES, {}, activity=0, now=0.0)
         stored.add(StoredVolume("notes", "data"))

@@ -177,7 +177,7 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
     variable = credentials.OPERATOR_KEY_VARIABLE
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
-        api = stack.enter_context(closing(SimApi(simulation.hub, folder, on_accepted)))
+        api = stack.enter_context(closing(SimApi(simulation.hub, on_accepted)))
         settings = {"EDGE_HOME": str(folder / "home"), variable: credentials.encode(key, variable)}
         stack.enter_context(chdir(folder))
         stack.enter_context(patch.dict(os.environ, settings))

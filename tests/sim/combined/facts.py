@@ -141,7 +141,7 @@ class Facts:
         network = simulation.network
         has_hub = simulation.hub.session.is_up and network.is_connected(HUB, BROKER)
         for name, device in simulation.nodes.items():
-            is_online = device.daemon is not None and device.daemon.uplink.session.is_up
+            is_online = device.daemon is not None and device.daemon.hub.session.is_up
             is_linked = has_hub and is_online and network.is_connected(name, BROKER)
             if not (is_linked and device.is_working):
                 self.disturbed_at[name] = max(self.disturbed_at[name], self.now)

@@ -10,6 +10,10 @@ import pytest
 from edge.sim.device.disk import SimDisk, SimFolder, SimJournal
 from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
 from edge.sim.device.jobs import SimJobRunStore
+from edge.sim.device.services import SimFailoverService, SimReporter, SimServices
+from edge.sim.device.updater import SimExchange
+from edge.sim.device.uplink import SimUplink
+from edge.sim.hub import SimStateWriter
 
 SIMULATOR_ONLY = {
     SimDisk: {
@@ -17,6 +21,12 @@ SIMULATOR_ONLY = {
         *("_require_space", "_write_state_file"),
     },
     SimJournal: set(),
+    SimExchange: set(),
+    SimFailoverService: {"start"},
+    SimServices: {"start"},
+    SimReporter: {"start"},
+    SimUplink: {"__post_init__", "_receive", "_on_connection", "_enqueue"},
+    SimStateWriter: {"restart"},
     SimLeaseFiles: set(),
     SimFolder: set(),
     SimFailoverLoop: set(),

@@ -1,0 +1,144 @@
+"""The daemon's real failover service, optional services and reporter, without their host I/O."""
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from functools import partial
+
+from edge.sim.device.context import DaemonContext
+from edge.sim.device.disk import FAKE_PATH, SimFolder
+from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
+from edge.sim.device.main_thread import SimMainThread
+from edge.sim.device.mesh import MeshCallbacks, SimMesh
+from edge.sim.device.replication import SimDriver
+from edge.sim.device.updater import SimDownloader
+from node.failover.service import FailoverService
+from node.failover.state_store import FailoverStore
+from node.replication.coordinator import DataCoordinator
+from node.reporter import StatusReporter
+from node.services import DaemonParts, ServiceRegistry
+from node.upgrade import triggers
+from node.uplink.hub_connection import HubConnection
+from node.uplink.neighbours.exchange import DocumentSync
+
+
+@dataclass(kw_only=True, repr=False)
+class SimFailoverService(FailoverService):
+    """Has both threads of a simulated daemon: the mesh, and the main thread."""
+
+    context: DaemonContext
+    thread: SimMainThread = field(init=False)
+
+    def open(self) -> None:
+        context = self.context
+        run_folder = SimFolder(context.ram.files.get, context.ram.files.__setitem__)
+        self.failover_loop = SimFailoverLoop(
+            agent=self.agent,
+            mesh=self.mesh,
+            leases=SimLeaseFiles(context.ram, context.containers, context.booted_at),
+            store=FailoverStore(context.disk.state, run_folder),
+            port=self.settings.mesh_port,
+            clock=self.thread.time,
+            on_desired_change=self.wakeups.request_replan,
+            request_report=self.report_due.set,
+            on_owner_change=self.status_due.set,
+            wakeup=self.wakeups.site,
+            load_data_rules=self.load_data_rules,
+            process_started_at=lambda pid: (
+                context.containers.find_run(pid).began_at - context.booted_at
+            ),
+        )
+        self.exchange = DocumentSync(
+            agent=self.agent,
+            mesh=self.mesh,
+            rng=context.kernel.seeded_rng(f"exchange {context.instance}"),
+            clock=self.thread.time,
+            call_later=self.thread.after,
+            on_bundle=self.accept_documents,
+        )
+
+    def start(self, link: HubConnection) -> None:
+        self.failover_loop.step()  # the first failover decision comes before anything runs
+        self.report_due.set()
+        self.thread.spawn(self.failover_loop.run)
+        self.thread.spawn(partial(self._drain_outbox, link))
+
+    def _create_mesh(self) -> SimMesh:  # type: ignore[override]
+        context = self.context
+        mesh = SimMesh(
+            device=context.spec.id,
+            kernel=context.kernel,
+            rng=context.kernel.seeded_rng(f"mesh {context.instance}"),
+            callbacks=MeshCallbacks(
+                on_change=lambda: self._call_in_loop(self._on_view_change),
+                on_message=lambda *message: self._call_in_loop(self._dispatch, (message,)),
+                send=context.send,
+                send_by_broker=self._publish,
+            ),
+            booted_at=context.booted_at,
+            sequence=max(0, int(context.wall() * 1000)),
+        )
+        rng = context.kernel.seeded_rng(f"daemon {context.instance}")
+        self.thread = SimMainThread(mesh, context.disk, rng)
+        return mesh
+
+    def _call_in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
+        self.thread.after(0.0, partial(callback, *arguments))
+
+
+class SimServices(ServiceRegistry):
+    """Runs replication; on a device that has a real folder, also bundles and upgrades."""
+
+    def __init__(self, daemon: DaemonParts, context: DaemonContext, thread: SimMainThread) -> None:
+        super().__init__(daemon, context.exchange)
+        self._context = context
+        self._thread = thread
+        self._has_folder = not context.settings.state.is_relative_to(FAKE_PATH)
+        if not self._has_folder:
+            self._all = [self.replication]
+
+    def start(self) -> None:
+        self.wake("startup")
+        if self._has_folder:
+            self._thread.spawn(self.bundles.run)
+            self._thread.spawn(self.upgrades.run)
+            self._thread.spawn(partial(triggers.poll_after_startup, self.upgrades.wake))
+
+    def _create_replication(self) -> SimDriver:  # type: ignore[override]
+        daemon = self._daemon
+        loop = daemon.failover.failover_loop
+        driver = SimDriver(
+            context=self._context,
+            rng=self._context.kernel.seeded_rng(f"replication {self._context.instance}"),
+            later=self._thread.after,
+            is_alive=self._thread.is_alive,
+            on_volumes_changed=self._on_volumes_changed,
+        )
+        loop.data = driver.coordinator = DataCoordinator(
+            loop=loop,
+            driver=driver,
+            rng=driver.rng,
+            has_hub=lambda: daemon.hub.is_connected,
+            report_every=daemon.settings.uplink_profile.report_every,
+        )
+        loop.wakeup.set()
+        return driver
+
+    def _create_release_downloader(self) -> SimDownloader:  # type: ignore[override]
+        return self._context.downloader
+
+    async def _test_system(self, _names: Collection[str] | None) -> dict[str, str]:
+        return {}
+
+
+class SimReporter(StatusReporter):
+    """Reports to the hub, but writes no status file."""
+
+    def start(self, thread: SimMainThread, instance: str) -> None:
+        self._instance = instance
+        self._boot_features = ()
+        self.count_start()
+        thread.spawn(self._write_status_loop)
+        thread.spawn(self._report_loop)
+
+    def _write_status(self) -> None:
+        pass
