@@ -24,6 +24,7 @@ from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.network import HUB
 from edge.trust import Ledger
 from hub.api import bundle_rows
+from hub.blobs.store import BlobStore
 from hub.broker.publisher import Publisher
 from hub.fleet import devices
 from hub.intake.adoption import AttachHubRequest
@@ -51,6 +52,11 @@ class _NoDatabase:
         return ()
 
 
+class _FullBlobStore(BlobStore):
+    def has_image(self, *_: object, **__: object) -> bool:
+        return True
+
+
 class SimStateWriter(StateWriter):
     """Starts with no documents, knowing only the fingerprint of the fleet's root key."""
 
@@ -61,6 +67,7 @@ class SimStateWriter(StateWriter):
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True)
         self.state = HubState(hub=self.identity.key.public, ledger=ledger)
         self.on_accepted: Callable[[Document], None] = lambda _: None
+        self.blobs = _FullBlobStore(str(FAKE_PATH))
         self._is_stale = False
         self._log = log
 

@@ -2,10 +2,13 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge import control_labels
+from edge import control_labels, envelope
+from edge.bundles import reader, writer
+from edge.bundles.reader import OfflineBundle
 from edge.documents import Deployment, Revocation
 from edge.model import Workload
 from edge.sim import fleet
@@ -64,9 +67,21 @@ class SimOperator:
         document, data = fleet.signed_deployment(
             name, manifest.workloads, self.next_revision(name), together=manifest.together
         )
+        if manifest.rollout:
+            document = replace(document, rollout=manifest.rollout, fallback=document.version - 1)
+            data = fleet.sign_as_operator(document)
         self.manifests[name] = manifest
         self.signed[name, document.version] = document
         self._post(data)
+
+    def export_bundle(self, site: str, root: Path) -> OfflineBundle:
+        """Write a site's offline bundle, without images."""
+        content = self.hub.export_site(site)
+        with writer.create_bundle(root, fleet.FLEET_NAME, site) as bundle:
+            for device in content.devices:
+                batches = [envelope.bundle(content.documents[n] for n in e) for e in device.batches]
+                bundle.add_device(device.device, self.nodes[device.name].spec.keys.seal, batches)
+        return reader.find_bundle(root, fleet.FLEET_NAME, site)
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
         """Encrypt the workloads' secrets for every device."""

@@ -96,6 +96,9 @@ class Simulation:
         self.kernel.run(self.scenario.duration if until is None else until)
         return self
 
+    def run_for(self, seconds: float) -> "Simulation":
+        return self.run(self.kernel.now + seconds)
+
     def replace_device(self, name: str) -> None:
         """Scrap a device, and boot one with its name, new keys and an empty disk."""
         old = self.nodes[name]

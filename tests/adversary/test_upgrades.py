@@ -10,9 +10,12 @@ from edge.upgrades.releases import release_id
 from node.upgrade import health_gate
 from tests.adversary import world
 from tests.adversary.world import STOLEN, THIRD, VICTIM
+from tests.node.upgrade.fixtures import (
+    RELEASE,
+    ScriptedUpgrade,
+    upgrade_fixture,  # noqa: F401
+)
 from tests.support import builders as a
-from tests.support import upgrading_device
-from tests.support.upgrading_device import RELEASE, UpgradingDevice, scenario
 
 UPGRADE = a.upgrade(5, releases=(RELEASE,))
 THIRD_FIRST = a.rollout(waves=(Wave(nodes=("n2", "n3")), Wave(share=10_000)))
@@ -27,49 +30,44 @@ def evidence(device: a.Device, state: str, *keys, **changes) -> list[bytes]:
     return [*records, a.signed(a.report(device, upgrade=status), *keys)]
 
 
-@scenario
-async def test_no_stolen_key_and_no_other_fleet_starts_an_upgrade(device: UpgradingDevice):
+def test_no_stolen_key_and_no_other_fleet_starts_an_upgrade(device: ScriptedUpgrade):
     """The keys include the hub's and a valid scoped operator's."""
     forged = [a.signed(UPGRADE, key) for key in world.COMPROMISED_KEYS.values()]
-    await device.receive(*forged, replace(UPGRADE, fleet="other"), device.permit(5, attempt=1))
+    device.receive(*forged, replace(UPGRADE, fleet="other"), device.permit(5, attempt=1))
     assert device.agent.intake.refusals.total() == len(forged) + 1
     assert device.agent.ledger.assignment.upgrade is not None
-    assert (device.agent.ledger.upgrade, device.calls, device.actions) == (None, [], [])
+    assert (device.agent.ledger.upgrade, device.downloads, device.actions) == (None, [], [])
 
 
-@scenario
-async def test_an_old_upgrade_is_not_replayed_even_if_the_file_is_lost(device: UpgradingDevice):
-    await device.receive(a.upgrade(6, target=5, releases=(RELEASE,), action="abort"))
-    await device.receive(UPGRADE, device.permit(5, attempt=1))
-    (device.exchange.settings.state / "documents/upgrade.json").write_bytes(b"")
-    device.start()
-    await device.receive(UPGRADE, device.permit(5, attempt=1))
+def test_an_old_upgrade_is_not_replayed_even_if_the_file_is_lost(device: ScriptedUpgrade):
+    device.receive(a.upgrade(6, target=5, releases=(RELEASE,), action="abort"))
+    device.receive(UPGRADE, device.permit(5, attempt=1))
+    del device.node.disk.content.envelopes["upgrade"]
+    device.restart()
+    device.receive(UPGRADE, device.permit(5, attempt=1))
     assert device.agent.intake.refusals == {"upgrade: rolled-back": 1}
-    assert (device.calls, device.actions) == ([], [])
+    assert (device.downloads, device.actions) == ([], [])
 
 
-@scenario
-async def test_a_new_device_is_not_downgraded_by_an_old_upgrade(device: UpgradingDevice):
+def test_a_new_device_is_not_downgraded_by_an_old_upgrade(device: ScriptedUpgrade):
     old = a.upgrade(releases=(a.release(version="0.1.0"),))
-    await device.receive(old, device.permit(attempt=1))
-    assert (device.status.state, device.calls) == ("unaffected", [])
+    device.receive(old, device.permit(attempt=1))
+    assert (device.status.state, device.downloads) == ("unaffected", [])
 
 
 @pytest.mark.parametrize("operator", [a.operator("successor"), a.operator(scope=world.LIMITS)])
-def test_the_upgrade_of_a_removed_or_restricted_operator_does_not_start(operator):
-    async def check(device: UpgradingDevice) -> None:
-        await device.receive(UPGRADE, device.permit(5))
-        await device.receive(a.trusted(3, operators=(operator,), generation=world.GENERATION))
-        device.start()
-        await device.receive(device.permit(5, attempt=1))
-        assert (device.status.state, device.actions) == ("blocked", ["stage"])
+def test_the_upgrade_of_a_removed_or_restricted_operator_does_not_start(
+    device: ScriptedUpgrade, operator
+):
+    device.receive(UPGRADE, device.permit(5))
+    device.receive(a.trusted(3, operators=(operator,), generation=world.GENERATION))
+    device.restart()
+    device.receive(device.permit(5, attempt=1))
+    assert (device.status.state, device.actions) == ("blocked", ["stage"])
 
-    upgrading_device.run(check)
 
-
-@scenario
-async def test_the_hub_cannot_skip_the_canary(device: UpgradingDevice):
-    await device.receive(AFTER_CANARY, a.revocation(2, devices=(STOLEN.id,)))
+def test_the_hub_cannot_skip_the_canary(device: ScriptedUpgrade):
+    device.receive(AFTER_CANARY, a.revocation(2, devices=(STOLEN.id,)))
     for proof in (
         [],
         evidence(THIRD, "committed", a.HUB),
@@ -79,16 +77,15 @@ async def test_the_hub_cannot_skip_the_canary(device: UpgradingDevice):
         evidence(STOLEN, "committed"),
         evidence(VICTIM, "committed"),
     ):
-        await device.receive(*proof, device.permit(5, attempt=1))
-        assert (device.status.state, device.calls) == ("pending", [])
-    await device.receive(*evidence(THIRD, "committed"))
+        device.receive(*proof, device.permit(5, attempt=1))
+        assert (device.status.state, device.downloads) == ("pending", [])
+    device.receive(*evidence(THIRD, "committed"))
     assert device.actions == ["stage", "activate"]
 
 
-@scenario
-async def test_the_hub_cannot_revert_without_a_failure(device: UpgradingDevice):
+def test_the_hub_cannot_revert_without_a_failure(device: ScriptedUpgrade):
     device.change_record(target=5, phase="committed", running=RELEASE)
-    await device.receive(AFTER_CANARY)
+    device.receive(AFTER_CANARY)
     for proof in (
         [],
         evidence(THIRD, "failed", a.HUB),
@@ -97,18 +94,17 @@ async def test_the_hub_cannot_revert_without_a_failure(device: UpgradingDevice):
         evidence(THIRD, "rolling-back"),
         evidence(STOLEN, "failed"),
     ):
-        await device.receive(*proof, device.permit(5, is_revert=True, attempt=1))
+        device.receive(*proof, device.permit(5, is_revert=True, attempt=1))
         assert (device.status.state, device.actions) == ("committed", [])
-    await device.receive(*evidence(THIRD, "failed"))
+    device.receive(*evidence(THIRD, "failed"))
     assert [(each.action, each.is_revert) for each in device.requests][-1] == ("activate", True)
 
 
-@scenario
-async def test_endless_permits_cause_three_attempts(device: UpgradingDevice):
+def test_endless_permits_cause_three_attempts(device: ScriptedUpgrade):
     """The hub drops the connection in every trial, and stays away during the control."""
-    await device.receive(UPGRADE)
+    device.receive(UPGRADE)
     for attempt in (1, 1, 2, 2, 3, 3, 4, 1, 5):
-        await device.receive(device.permit(5, attempt=attempt))
+        device.receive(device.permit(5, attempt=attempt))
         if (record := device.exchange.read_record()).phase == "trial":
             device.exchange.write_record(
                 health_gate.after_control(record, is_old_release_healthy=False)

@@ -21,7 +21,7 @@ from itertools import count, product
 
 from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
-from tests.sim import rollouts, upgrades
+from tests.sim import rollouts, upgrade_scenarios
 from tests.sim.combined import scenario as combined
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
@@ -74,7 +74,9 @@ class Tally:
 
 def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
-    if kind in {ROLLOUTS, UPGRADES, COMBINED}:
+    if kind == UPGRADES:
+        return f"./dev python -m tests.sim.upgrade_scenarios {result.seed}"
+    if kind in {ROLLOUTS, COMBINED}:
         return f"./dev python -m tests.sim.{kind} {result.seed}"
     return f"./dev python -m edge.sim {result.seed} {kind}"
 
@@ -105,7 +107,7 @@ def run_seed(work: tuple[str, int]) -> SeedResult:
         if kind == ROLLOUTS:
             return SeedResult(seed, rollouts.replay(seed).problems)
         if kind == UPGRADES:
-            return SeedResult(seed, upgrades.find_problems(seed))
+            return SeedResult(seed, upgrade_scenarios.find_problems(seed))
         if kind == COMBINED:
             outcome = combined.play(seed)
             return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)

@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from edge.rollout.shapes import Limit
+from edge.rollout.shapes import Limit, Wave
 from hub.upgrades import planner
 from hub.upgrades.models import UpgradeFleet
-from tests.sim import upgrades
+from tests.sim import upgrade_scenarios
+from tests.sim.upgrade_scenarios import UpgradeScenario, release
 
-SEEDS_TO_SEARCH = 500
 Distortion = Callable[[UpgradeFleet], UpgradeFleet]
 
 
@@ -35,20 +35,53 @@ DISTORTIONS = {
     "gateway": with_devices(lambda _: {"must_move_gateway": False}),
     "route-last": with_devices(lambda _: {"is_only_route": False}),
     "revert": with_rollout(on_failure="rollback"),
-    "termination": with_devices(lambda each: {"offline_since": each.offline_since and 1e9}),
-    "outcome": with_upgrade(lambda each: {"skipped": (*each.skipped, "a0")}),
+    "termination": with_devices(lambda each: {"offline_since": each.offline_since and 1e10}),
+    "outcome": with_upgrade(lambda each: {"skipped": (*each.skipped, "n1")}),
 }
 """For each invariant, a falsified input that makes the planner break it."""
+TWO_SITES = {"a": 1, "b": 1}
+TWO_CANARIES = (Wave(nodes=("n1", "n2")),)
+FAILING = UpgradeScenario(
+    sites=TWO_SITES,
+    early_waves=TWO_CANARIES,
+    releases=(release(defect="no-containers", on="n1"),),
+    on_failure="pause",
+)
+SCENARIOS = {
+    "waves": UpgradeScenario(sites=TWO_SITES),
+    "max-unavailable": UpgradeScenario(sites=TWO_SITES, early_waves=TWO_CANARIES),
+    "one-per-site": UpgradeScenario(sites={"a": 2}, early_waves=TWO_CANARIES, max_unavailable=2),
+    "majority": UpgradeScenario(sites={"a": 3}, absent="n3", systems={"n1": "shop"}),
+    "gateway": UpgradeScenario(sites={"a": 2, "b": 1}, systems={"n1": "shop"}),
+    "route-last": UpgradeScenario(sites={"a": 1, "b": 2}, without_uplink=("n3",)),
+    "revert": FAILING,
+    "termination": UpgradeScenario(sites=TWO_SITES, absent="n2"),
+    "outcome": FAILING,
+    "halt": FAILING,
+}
+"""For each invariant, a fleet in which it matters."""
 
 
-def is_noticed(*rules: str) -> bool:
-    problems = (each for seed in range(SEEDS_TO_SEARCH) for each in upgrades.find_problems(seed))
-    return any(each.split()[0] in rules for each in problems)
+def is_noticed(rule: str) -> bool:
+    problems = upgrade_scenarios.play(SCENARIOS[rule]).monitor.violations
+    return [each.split()[0] for each in problems] == [rule]
 
 
+@pytest.mark.parametrize("system", upgrade_scenarios.SYSTEMS)
+@pytest.mark.parametrize(("options", "phase"), [({}, "committed"), ({"defect": "crash"}, "failed")])
+def test_only_a_working_release_stays(system: str, options: dict[str, str], phase: str) -> None:
+    new = release(system, **options)
+    scenario = UpgradeScenario(sites={"a": 1}, systems={"n1": system}, releases=(new,))
+    simulation = upgrade_scenarios.play(scenario)
+    assert simulation.monitor.violations == []
+    assert simulation.hub.state.upgrade_plan.progress.devices[0].state == phase
+    assert simulation.nodes["n1"].updater.installer.running == (None if options else new)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(8))
 def test_invariants_hold(seed: int) -> None:
-    assert upgrades.find_problems(seed) == ()
+    assert upgrade_scenarios.find_problems(seed) == ()
 
 
 @pytest.mark.long

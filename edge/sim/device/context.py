@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.sim.broker import SimBroker
-from edge.sim.device.disk import SimDisk
+from edge.sim.device.disk import SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import SimRuntime
@@ -14,7 +14,6 @@ from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.fleet import DeviceSpec
 from netmesh.view import Address
-from node.device.journal import Event
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 
@@ -32,7 +31,7 @@ class DaemonContext:
     booted_at: float
     wall: Callable[[], float]
     address: Callable[[], str]
-    on_event: Callable[[Event], None]
+    journal: SimJournal
     send: Callable[[bytes, Address], None]
     find_uplink: Callable[[], str]
     """Returns the address of the device through which this one reaches the hub, or ""."""

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from edge.sim.device.context import DaemonContext
-from edge.sim.device.disk import FAKE_PATH, SimJournal
+from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.jobs import SimJobRunStore
 from edge.sim.device.mesh import SimMesh
 from edge.sim.device.reconciler import SimReconciler
@@ -128,7 +128,7 @@ class SimDaemon:
         device = Device(identity=identity, store=context.disk, ledger=ledger, clock=context.wall)
         return Agent(
             device=device,
-            journal=SimJournal(context.on_event),
+            journal=context.journal,
             facts=machine.facts,
             detect_clock_jump=lambda: wall.detect_jump(context.wall(), self.clock()),
         )

@@ -17,7 +17,7 @@ from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
-from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk
+from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
@@ -87,6 +87,7 @@ class SimDevice:
     disk: SimDisk = field(init=False)
     containers: SimRuntime = field(init=False)
     ram: SimTmpfs = field(default_factory=SimTmpfs)
+    journal: SimJournal = field(init=False)
     exchange: SimExchange = field(init=False)
     downloader: SimDownloader = field(init=False)
     updater: SimUpdater | None = None
@@ -113,6 +114,7 @@ class SimDevice:
         shared = self.environment
         self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
+        self.journal = SimJournal(self._on_event)
         folder = shared.folder / self.spec.key_name
         settings = Settings(state=folder / "state", run=folder / "run", mesh_port=fleet.MESH_PORT)
         self.exchange = SimExchange(settings, lambda: self.starts, self._start_updater)
@@ -377,7 +379,7 @@ class SimDevice:
             booted_at=self.booted_at,
             wall=self.wall_clock_time,
             address=lambda: self.address,
-            on_event=self._on_event,
+            journal=self.journal,
             send=self._send,
             find_uplink=self._find_uplink,
             settings=self.exchange.settings,

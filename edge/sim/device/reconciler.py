@@ -33,10 +33,15 @@ class SimReconciler:
     wakeup: Wakeup
     puller = SimpleNamespace(retry_failed_pulls=lambda: None)
     """No pull fails."""
-    health_checks = SimpleNamespace(
-        prober=SimpleNamespace(probe=lambda *_: asyncio.sleep(0, "idle"))
-    )
-    """Answers the ``busy`` probes before a reboot."""
+
+    @property
+    def health_checks(self) -> SimpleNamespace:
+        """Return the prober for the ``busy`` probes before a reboot."""
+
+        async def probe(*_: object) -> str:
+            return "" if self.runtime.kernel.now < self.runtime.busy_until else "idle"
+
+        return SimpleNamespace(prober=SimpleNamespace(probe=probe))
 
     async def run(self) -> None:
         while True:

@@ -131,6 +131,8 @@ class SimRuntime:
     """For each replica ID, the simulated time at which its lease expires."""
     slept_at: float | None = None
     woke_at: float = 0.0
+    busy_until: float = 0.0
+    """Until when the workloads' ``busy`` probes succeed, which delays a reboot."""
     epoch: int = 0
     """The number of power losses so far. Pending actions from before the last one are dropped."""
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from edge.model import Volume, Workload
+from edge.rollout.shapes import Rollout
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,6 +15,8 @@ class SimManifest:
     name: str
     workloads: tuple[Workload, ...]
     together: bool = False
+    rollout: Rollout | None = None
+    """With a rollout, the previous revision is the rollback target."""
 
     def with_renamed(self, old: str, new: str) -> "SimManifest":
         """Rename a workload; its volumes keep their names."""

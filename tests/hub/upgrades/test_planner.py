@@ -1,4 +1,4 @@
-"""Single rules of the planner. `tests.sim.upgrades` checks how they combine."""
+"""Single rules of the planner. `tests.sim.upgrade_scenarios` checks how they combine."""
 
 from typing import Any
 

@@ -8,7 +8,8 @@ import signal
 import pytest
 from msgspec.structs import replace
 
-from edge.bundles import reports
+from edge import envelope
+from edge.bundles import reports, writer
 from edge.bundles.layout import BundleError
 from edge.errors import ConfigError, StoreError
 from edge.model import Failure
@@ -16,11 +17,28 @@ from node import status
 from node.bundles import import_command
 from node.bundles.import_command import ImportOptions, import_bundle
 from node.bundles.staging import REPORTS_FOLDER, Staging
+from node.device.device import Device
+from node.device.identity import Identity
+from node.device.store import StateStore
 from node.settings import Settings
 from tests.support import builders as a
-from tests.support import bundle_site
 
-N3 = bundle_site.DEVICES["n3"]
+N3 = a.Device("n3")
+DEVICES = (a.Device("n1"), a.Device("n2"), N3)
+
+
+def enrol(folder):
+    folder.mkdir()
+    identity = Identity(sign=N3.sign, seal=N3.seal, public=N3.keys, tls=b"", mesh=b"")
+    ledger = a.ledger_of(a.enrolled(*DEVICES), me=N3.id, counts_uses=False)
+    return Device(identity=identity, store=StateStore(folder), ledger=ledger, clock=lambda: a.NOW)
+
+
+def export(root):
+    with writer.create_bundle(root, a.FLEET, "home") as bundle:
+        for device in DEVICES:
+            batch = envelope.bundle([a.signed(a.assignment(device, 2, ahead=True))])
+            bundle.add_device(device.id, device.seal.public, [batch])
 
 
 class Daemon:
@@ -28,9 +46,9 @@ class Daemon:
         self.drive = folder / "drive"
         self.settings = Settings(state=folder / "state", run=folder / "run")
         self.staging = Staging(self.settings.state)
-        self.device = bundle_site.open_agent("n3", self.settings.state).device
+        self.device = enrol(self.settings.state)
         self.state, self.is_unplugged = "updated", False
-        bundle_site.export(self.drive, bundle_site.revision())
+        export(self.drive)
         (self.settings.run / REPORTS_FOLDER).mkdir(parents=True)
         (self.settings.run / REPORTS_FOLDER / N3.id).write_bytes(a.signed(a.report(N3)))
         status.write(self.settings.run, {"bundle": {}})
@@ -103,7 +121,7 @@ def test_older_daemon_is_not_signalled(daemon):
 
 
 def test_failure_is_described_once_and_names_the_device_where_it_happened():
-    n1 = bundle_site.DEVICES["n1"]
+    n1 = a.Device("n1")
     failures = tuple(
         Failure(slot="web/web.1", deployment="web", version=e, at=a.NOW, reason=f"crash-{e}")
         for e in (5, 6)

@@ -1,246 +1,256 @@
 """A site's rollout from an offline bundle."""
 
-import functools
+from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from edge import envelope
 from edge.bundles import layout, reader
 from edge.bundles.layout import BundleError
-from edge.errors import StoreError
+from edge.documents import sign
 from edge.rollout.shapes import Wave, Window
-from node.bundles import documents
-from node.desired.decide import FailoverDecision
-from node.desired.observed import ObservedState
+from edge.sim import fleet, network
+from edge.sim.device import runtime
+from edge.sim.scenario.generators import fake_workload
+from edge.sim.scenario.manifests import SimManifest
+from node.bundles.context import OFFER_KEY, PROGRESS_KEY
+from node.bundles.transfers import FileTransfers
+from node.reconcile import backoff
+from tests.node.bundles.fixtures import (
+    UPLINKS,
+    export_update,
+    gossip,
+    history,
+    site_fixture,  # noqa: F401
+    staging,
+)
 from tests.support import builders as a
-from tests.support import bundle_site, virtual_time
-from tests.support.bundle_site import DEVICES, Site, export, revision
 
 UPDATED, UNTOUCHED, ROLLED_BACK = [1, 2], [1], [1, 2, 1]
 
 
-def in_virtual_time(test):
-    @functools.wraps(test)
-    def run(*arguments, **keywords):
-        virtual_time.run(test(*arguments, **keywords))
+def import_update(site, *, broken="", off="", **rollout):
+    """Import a bundle on n3. Its revision crashes on the device ``broken``."""
+    if broken:
+        site.nodes[broken].containers.find_fault = lambda run: "crash" if run.version == 2 else ""
+    if off:
+        site.nodes[off].cut_power()
+    site.nodes["n3"].import_bundle(export_update(site, **rollout))
 
-    return run
+
+def states(site):
+    """Return the progress of n1, n2 and n3, as n3 sees it."""
+    devices = site.nodes["n3"].daemon.services.bundles.loaded.status["devices"]
+    return [devices[each.spec.id] for each in site.nodes.values()]
 
 
-async def imported(tmp_path, newest=None, *, broken=(), off=()) -> Site:
-    """Return a site whose n3 has just imported a bundle."""
-    site = Site(tmp_path, broken)
-    await site.run(1)
-    for name in off:
-        site.kill(name)
-    site.nodes["n3"].import_bundle(export(tmp_path / "drive", newest or revision()))
-    return site
+def has_copy(site):
+    return any(staging(site).folder.glob("*/*"))
 
 
 def histories(site):
-    return list(site.history.values())
+    return [history(site, name) for name in site.nodes]
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.2])
-@in_virtual_time
-async def test_waves_open_in_order_and_the_site_then_falls_silent(tmp_path, loss):
-    site = await imported(tmp_path)
-    site.loss, holder = loss, site.nodes["n3"]
-    while not site.nodes["n1"].agent.rollouts.bake.has_passed("web/web@n1", 2):
+@pytest.mark.long
+def test_waves_open_in_order_and_the_site_then_falls_silent(site, loss):
+    import_update(site)
+    site.network.link_quality = network.LinkQuality(loss=loss)
+    holder = site.nodes["n3"]
+    while not site.nodes["n1"].daemon.agent.rollouts.bake.has_passed("web/web@n1", 2):
         assert histories(site)[1:] == [UNTOUCHED, UNTOUCHED]
-        assert holder.has_copy
-        await site.run(1)
-    await site.run(90)
+        assert has_copy(site)
+        assert site.kernel.now < 200
+        site.run_for(1)
+    site.run_for(90)
     assert histories(site) == [UPDATED] * 3
-    assert (holder.states, holder.has_copy) == (["updated"] * 3, False)
-    assert len(list((holder.settings.run / "bundle-reports").iterdir())) == 3
-    assert not any(each.agent.intake.refusals for each in site.nodes.values())
-    sent = site.sent
-    await site.run(300)
-    assert site.sent == sent
+    assert (states(site), has_copy(site)) == (["updated"] * 3, False)
+    assert len(list((holder.daemon.settings.run / "bundle-reports").iterdir())) == 3
+    assert not any(each.daemon.agent.intake.refusals for each in site.nodes.values())
+    site.network.link_quality = network.GOOD_LAN
+    announced = [gossip(site, name) for name in site.nodes]
+    with mock.patch.object(FileTransfers, "fetch", return_value=b"") as fetch:
+        site.run_for(60)
+    assert not fetch.called
+    assert [gossip(site, name) for name in site.nodes] == announced
 
 
-@in_virtual_time
-async def test_bad_revision_stops_at_the_first_wave(tmp_path):
-    site = await imported(tmp_path, broken=[("n1", 2)])
-    await site.run(60)
+def test_bad_revision_stops_at_the_first_wave(site):
+    import_update(site, broken="n1", order="stop-first")
+    site.run_for(60)
     assert histories(site) == [ROLLED_BACK, UNTOUCHED, UNTOUCHED]
-    assert (site.nodes["n3"].states, site.nodes["n3"].has_copy) == (["failed"] * 3, False)
+    assert (states(site), has_copy(site)) == (["failed"] * 3, False)
 
 
 @pytest.mark.parametrize(("policy", "first"), [("rollback", ROLLED_BACK), ("pause", UPDATED)])
-@in_virtual_time
-async def test_late_failure_rolls_the_first_wave_back_for_good(tmp_path, policy, first):
-    site = await imported(tmp_path, revision(on_failure=policy), broken=[("n3", 2)], off=["n2"])
-    await site.run(60)
+@pytest.mark.long
+def test_late_failure_rolls_the_first_wave_back_for_good(site, policy, first):
+    import_update(
+        site,
+        on_failure=policy,
+        order="stop-first",
+        broken="n3",
+        off="n2",
+    )
+    site.run_for(60)
     assert histories(site) == [first, UNTOUCHED, ROLLED_BACK]
-    site.kill("n3")
-    site.kill("n1")
-    site.boot("n1")  # alone, so only its disk knows of the failure
-    await site.run(60)
-    assert site.history["n1"] == first
+    site.nodes["n3"].cut_power()
+    site.nodes["n1"].cut_power()
+    site.nodes["n1"].boot()  # alone, so only its disk knows of the failure
+    site.run_for(60)
+    assert history(site, "n1") == first
 
 
-@in_virtual_time
-async def test_device_that_was_off_is_updated_from_the_copy(tmp_path):
-    site = await imported(tmp_path, off=["n2"])
-    await site.run(60)
-    site.kill("n3")
-    holder = site.boot("n3")
-    await site.run(20)
-    assert (holder.states, holder.has_copy) == (["updated", "offline", "updated"], True)
-    site.boot("n2")
-    await site.run(60)
-    assert (holder.states, holder.has_copy) == (["updated"] * 3, False)
+@pytest.mark.long
+def test_device_that_was_off_is_updated_from_the_copy(site):
+    import_update(site, off="n2")
+    site.run_for(60)
+    site.nodes["n3"].cut_power()
+    site.nodes["n3"].boot()
+    site.run_for(20)
+    assert (states(site), has_copy(site)) == (["updated", "offline", "updated"], True)
+    site.nodes["n2"].boot()
+    site.run_for(60)
+    assert (states(site), has_copy(site)) == (["updated"] * 3, False)
 
 
-@in_virtual_time
-async def test_returning_first_wave_device_does_not_begin_a_failed_revision(tmp_path):
-    newest = revision(waves=(Wave(nodes=("n1", "n2")), Wave(share=10_000)), order="start-first")
-    site = await imported(tmp_path, newest, broken=[("n1", 2)], off=["n2"])
-    await site.run(60)
-    site.boot("n2")
-    await site.run(60)
-    assert histories(site) == [ROLLED_BACK, UNTOUCHED, UNTOUCHED]
+@pytest.mark.long
+def test_returning_first_wave_device_does_not_begin_a_failed_revision(site):
+    waves = (Wave(nodes=("n1", "n2")), Wave(share=10_000))
+    import_update(site, waves=waves, order="start-first", broken="n1", off="n2")
+    site.run_for(60)
+    site.nodes["n2"].boot()
+    site.run_for(60)
+    assert states(site) == ["failed"] * 3
+    assert histories(site)[1:] == [UNTOUCHED, UNTOUCHED]
 
 
-@in_virtual_time
-async def test_copy_is_kept_until_standby_devices_have_their_images(tmp_path):
-    site = await imported(tmp_path)
-    await site.run(1)
-    standby = site.nodes["n2"].agent
-    standby.receive(envelope.bundle([a.signed(a.deployment("db", workloads=(a.workload(),)))]))
-    standby.site_decision = FailoverDecision(standby={"db/web.1": 2})
-    await site.run(60)
-    assert (site.nodes["n3"].states, site.nodes["n3"].has_copy) == (["updated"] * 3, True)
-    standby.observed = ObservedState(images=frozenset(e.image_id for e in a.image().platforms))
-    await site.run(10)
-    assert not site.nodes["n3"].has_copy
+@pytest.mark.long
+def test_copy_is_kept_until_standby_devices_have_their_images(site, monkeypatch):
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (70.0, 70.0))
+    image = fleet.fake_image("registry.example/db:1")
+    db = replace(fake_workload("db", "available", 1), image=image)
+    site.operator.deploy(SimManifest(name="db", workloads=(db,)))
+    import_update(site)
+    for assignment in site.hub.state.assignments.values():
+        if any(each.deployment == "db" for each in assignment.replicas):
+            site.nodes[assignment.node].containers.images.add(image.digest)
+    site.run_for(60)
+    assert (states(site), has_copy(site)) == (["updated"] * 3, True)
+    assert not has_copy(site.run_for(40))
 
 
-@in_virtual_time
-async def test_crash_loop_is_a_failure_even_while_the_container_is_up(tmp_path):
-    site = await imported(tmp_path, a.deployment("web", 2, workloads=(bundle_site.WORKLOAD,)))
-    await site.run(30)
-    rollouts = site.nodes["n1"].agent.rollouts
-    rollouts.record_crash_loop("web/web@n1", 2, "ended with exit code 1", "")
-    site.changed()
-    await site.run(10)
-    assert site.nodes["n3"].states == ["failed", "updated", "updated"]
-    rollouts.crash_loops.reported.clear()  # after a stable run
-    site.changed()
-    await site.run(10)
-    assert site.nodes["n3"].states == ["updated"] * 3
+@pytest.mark.long
+def test_crash_loop_is_a_failure_even_while_the_container_is_up(site):
+    import_update(site, has_rollout=False, broken="n1")
+    containers = site.run_for(25).nodes["n1"].containers
+    containers.find_fault = lambda _: ""
+    site.run_for(25)
+    assert containers.running
+    assert states(site) == ["failed", "updated", "updated"]
+    assert states(site.run_for(backoff.BACKOFF_RESET_AFTER)) == ["updated"] * 3
 
 
-@in_virtual_time
-async def test_window_holds(tmp_path):
-    site = await imported(tmp_path, revision(window=Window(opens="0 0 29 2 *", lasts=60.0)))
-    await site.run(60)
-    assert (histories(site), site.nodes["n3"].states) == ([UNTOUCHED] * 3, ["waiting"] * 3)
+@pytest.mark.long
+def test_window_holds(site):
+    import_update(site, window=Window(opens="0 0 29 2 *", lasts=60.0))
+    site.run_for(60)
+    assert (histories(site), states(site)) == ([UNTOUCHED] * 3, ["waiting"] * 3)
 
 
-@in_virtual_time
-async def test_disruption_budget_holds(tmp_path):
-    site = await imported(tmp_path, revision(order="stop-first"))
-    site.has_budget = False
-    await site.run(60)
-    assert histories(site) == [UNTOUCHED] * 3
-    site.has_budget = True
-    await site.run(60)
-    assert histories(site) == [UPDATED] * 3
+@pytest.mark.long
+def test_disruption_budget_holds(site):
+    site.nodes["n2"].containers.find_fault = lambda _: "unhealthy"  # which uses up the budget
+    import_update(site.run_for(10), order="stop-first")
+    assert histories(site.run_for(40)) == [UNTOUCHED] * 3
+    site.nodes["n2"].containers.find_fault = lambda _: ""
+    assert histories(site.run_for(60)) == [UPDATED] * 3
 
 
-@in_virtual_time
-async def test_last_device_to_get_a_permit_finishes(tmp_path):
+@pytest.mark.long
+def test_last_device_to_get_a_permit_finishes(site):
     """No neighbour's result arrives afterwards to make it recompute its desired state."""
-    site = await imported(tmp_path, revision(order="stop-first"), off=["n2"])
-    await site.run(90)
-    assert site.nodes["n3"].states == ["updated", "offline", "updated"]
+    import_update(site, order="stop-first", off="n2")
+    site.run_for(90)
+    assert states(site) == ["updated", "offline", "updated"]
 
 
-@in_virtual_time
-async def test_everything_is_removed_when_the_hub_is_back(tmp_path):
-    site = await imported(tmp_path, off=["n2"])
-    await site.run(60)
-    for name, node in site.nodes.items():
-        node.agent.receive(envelope.bundle([bundle_site.assignment(name, 2, ahead=False, seq=9)]))
-    site.changed()
-    await site.run(10)
-    assert not any(each.gossip or each.staging.folder.exists() for each in site.nodes.values())
+@pytest.mark.long
+def test_everything_is_removed_when_the_hub_is_back(site):
+    import_update(site, off="n2")
+    site.run_for(60)
+    site.network.restore_links(UPLINKS)
+    site.run_for(10)
+    for name in ("n1", "n3"):
+        assert not any(map(gossip(site, name).get, (OFFER_KEY, PROGRESS_KEY)))
+        assert not staging(site, name).folder.exists()
     assert histories(site) == [UPDATED, UNTOUCHED, UPDATED]
 
 
-@in_virtual_time
-async def test_old_bundle_is_refused_by_the_importer_and_by_a_neighbour(tmp_path):
-    site = Site(tmp_path)
-    newer = bundle_site.assignment("n2", 1, ahead=False, seq=9)
-    site.nodes["n2"].agent.receive(envelope.bundle([newer]))
-    bundle = export(tmp_path / "drive", revision())
+def test_old_bundle_is_refused_by_the_importer_and_by_a_neighbour(site):
+    bundle = export_update(site)
+    daemon = site.nodes["n2"].daemon
+    newer = replace(daemon.agent.ledger.assignment, seq=99)
+    daemon.hub.receive_documents(envelope.bundle([sign(newer, fleet.signing_key("hub"))]))
     with pytest.raises(BundleError, match="older"):
         site.nodes["n2"].import_bundle(bundle)
     site.nodes["n3"].import_bundle(bundle)
-    await site.run(60)
-    assert site.nodes["n3"].states == ["updated", "refused", "updated"]
-    assert site.history["n2"] == UNTOUCHED
+    site.run_for(60)
+    assert states(site) == ["updated", "refused", "updated"]
+    assert history(site, "n2") == UNTOUCHED
 
 
 @pytest.mark.parametrize("fault", ["changed", "cut short", "unplugged"])
-@in_virtual_time
-async def test_damaged_bundle_leaves_the_earlier_import_in_place(tmp_path, fault):
-    site = await imported(tmp_path, off=["n2"])
-    await site.run(40)
+@pytest.mark.long
+def test_damaged_bundle_leaves_the_earlier_import_in_place(site, fault):
+    import_update(site, off="n2")
+    site.run_for(40)
     holder = site.nodes["n3"]
-    before = sorted(holder.staging.folder.rglob("*"))
-    bundle = export(tmp_path / "drive", revision(3))
-    path = bundle.folder / layout.device_file(DEVICES["n2"].id)
+    before = sorted(staging(site).folder.rglob("*"))
+    bundle = export_update(site)
+    path = bundle.folder / layout.device_file(site.nodes["n2"].spec.id)
     content = path.read_bytes()
     path.write_bytes(content[::-1] if fault == "changed" else content[:100])
     if fault == "unplugged":
         path.unlink()
     with pytest.raises(BundleError):
         holder.import_bundle(bundle)
-    await site.run(20)
-    assert sorted(holder.staging.folder.rglob("*")) == before
+    site.run_for(20)
+    assert sorted(staging(site).folder.rglob("*")) == before
     assert histories(site) == [UPDATED, UNTOUCHED, UPDATED]
 
 
-def test_deletion_is_not_counted_as_a_refusal(tmp_path):
-    agent = bundle_site.open_agent("n1", tmp_path)
-    last = a.assignment(DEVICES["n1"], 2, replicas=(), ahead=True)
-    documents.apply_documents(
-        [envelope.bundle([a.signed(e)]) for e in (a.tombstone(), last)], agent
-    )
+def test_deletion_is_not_counted_as_a_refusal(site):
+    agent = site.nodes["n1"].daemon.agent
+    assert not site.hub.submit(fleet.sign_as_operator(a.tombstone(fleet=fleet.FLEET_NAME)))
+    site.nodes["n1"].import_bundle(site.operator.export_bundle("a", site.folder / "drive"))
+    site.run_for(5)
     assert not agent.assigned
     assert not agent.intake.refusals
 
 
-def test_bundle_of_another_fleet_is_refused(tmp_path):
-    export(tmp_path / "drive", revision(), fleet="other")
+def test_bundle_of_another_fleet_is_refused(site):
+    export_update(site)
     with pytest.raises(BundleError):
-        reader.find_bundle(tmp_path / "drive", a.FLEET, "home")
+        reader.find_bundle(site.folder / "drive", "other", "a")
 
 
-@in_virtual_time
-async def test_full_disk_is_reported_and_the_update_resumes(tmp_path, monkeypatch):
-    def fail(*_):
-        raise StoreError("no space left on device")
-
-    site = await imported(tmp_path)
-    with monkeypatch.context() as patch:
-        patch.setattr(site.nodes["n2"].agent.device.store, "save_documents", fail)
-        await site.run(40)
-        assert site.nodes["n3"].states == ["updated", "disk-full", "updated"]
-        assert site.history["n2"] == UNTOUCHED
-    await site.run(40)
-    assert site.nodes["n3"].states == ["updated"] * 3
+@pytest.mark.long
+def test_full_disk_is_reported_and_the_update_resumes(site):
+    import_update(site)
+    site.nodes["n2"].disk.is_full = True
+    assert states(site.run_for(40)) == ["updated", "disk-full", "updated"]
+    assert history(site, "n2") == UNTOUCHED
+    site.nodes["n2"].disk.is_full = False
+    assert states(site.run_for(40)) == ["updated"] * 3
 
 
-@in_virtual_time
-async def test_without_room_only_the_documents_are_copied(tmp_path):
-    site = Site(tmp_path)
+@pytest.mark.long
+def test_without_room_only_the_documents_are_copied(site):
     holder = site.nodes["n3"]
-    holder.import_bundle(export(tmp_path / "drive", revision()), has_room=False)
-    assert {each.suffix for each in holder.staging.folder.glob("*/*")} == {".box"}
-    await site.run(60)
-    assert holder.states == ["updated"] * 3
+    holder.import_bundle(export_update(site), has_room=False)
+    assert {each.suffix for each in staging(site).folder.glob("*/*")} == {".box"}
+    site.run_for(60)
+    assert states(site) == ["updated"] * 3

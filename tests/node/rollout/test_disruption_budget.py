@@ -1,12 +1,8 @@
 """The disruption budget never exceeds its limit, and every device updates eventually."""
 
-import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from edge.rollout import waves
@@ -27,7 +23,6 @@ from node.rollout.disruption_budget import (
     BudgetPeer,
     DisruptionBudget,
 )
-from tests.support.update_permit_site import SiteConditions, UpdatePermitSite
 
 NOW = 1000.0
 LATE, MID, FIRST = sorted(("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True)
@@ -287,73 +282,3 @@ def test_budget_is_not_idle_while_a_promise_holds() -> None:
     )
     assert not budget.has_no_pending_permits(NOW + 1)
     assert budget.has_no_pending_permits(NOW + BUDGET_PROMISE_TTL)
-
-
-# Property tests over whole sites; each example simulates several minutes.
-FEW = settings(max_examples=max(3, settings().max_examples // 3))
-LIMITS = st.sampled_from((Limit(count=1), Limit(count=2), Limit(count=3), Limit(share=4000)))
-CONDITIONS = st.builds(
-    SiteConditions,
-    devices=st.integers(1, 6),
-    copies=st.integers(1, 2),
-    limit=LIMITS,
-    group_by=st.sampled_from(("", "", "site")),
-    loss=st.sampled_from((0.0, 0.1, 0.4)),
-    delay=st.sampled_from((0.005, 0.1, 0.8)),
-    takes=st.sampled_from(((0.1, 0.5), (0.5, 8.0), (5.0, 20.0))),
-    rounds=st.integers(1, 3),
-    begins=st.sampled_from((0.0, 0.5, 5.0)),
-)
-FAULTS = st.lists(
-    st.tuples(
-        st.sampled_from(("cut", "part", "restart")),
-        st.integers(1, 6),
-        st.floats(0.0, 90.0),
-        st.floats(0.1, 40.0),
-    ),
-    max_size=8,
-)
-
-
-def inject_faults(site: UpdatePermitSite, faults: list[tuple[str, int, float, float]]) -> None:
-    """Schedule these faults, all of which end eventually."""
-    for kind, number, after, lasts in faults:
-        name = f"n{1 + number % site.weather.devices}"
-        begins, ends = site.now + after, site.now + after + lasts
-        if kind == "part":
-            apart = {each: int(each > name) for each in site.devices}
-            site.at(begins, lambda groups=apart: site.part(groups))
-            site.at(ends, lambda: site.part(dict.fromkeys(site.devices, 0)))
-            continue
-        site.at(begins, lambda name=name: site.cut(name))
-        site.at(begins + 0.1 if kind == "restart" else ends, lambda n=name: site.boot(n))
-
-
-@pytest.mark.slow
-@FEW
-@given(weather=CONDITIONS, faults=FAULTS, seed=st.integers(0, 2**32))
-def test_limit_holds_under_loss_delay_partitions_and_power_cuts(
-    weather: SiteConditions, faults: list[tuple[str, int, float, float]], seed: int
-) -> None:
-    """Unreachable devices count as down, so the limit holds for the whole site."""
-    site = UpdatePermitSite(weather, seed)
-    inject_faults(site, faults)
-    site.run(until=4000.0)
-    assert site.worst <= site.limit
-    assert site.is_done
-
-
-@FEW
-@given(weather=CONDITIONS, seed=st.integers(0, 2**32), sender=st.integers(1, 6))
-def test_no_device_blocks_the_others_forever(
-    weather: SiteConditions, seed: int, sender: int
-) -> None:
-    """One device is cut off for good; on another the new revision is never healthy."""
-    sick = frozenset({"n1"})
-    weather = dataclasses.replace(weather, sick=sick, patience=60.0, rounds=1)
-    site = UpdatePermitSite(weather, seed)
-    gone = f"n{1 + sender % weather.devices}"
-    site.gone.add(gone)
-    site.at(site.now + 3.0, lambda: site.cut(gone))
-    site.run(until=site.now + 60.0 * 3 * weather.devices * weather.copies + 200.0)
-    assert site.is_done

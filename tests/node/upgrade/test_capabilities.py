@@ -1,20 +1,25 @@
 """A release that loses nftables, DNS, tunnels or replication fails the health gate."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 from msgspec.structs import replace
 
+from edge.sim.device.services import SimServices
 from node.device.journal import Event
 from node.upgrade import capabilities, health_gate
 from node.upgrade.health_gate import Regression
+from tests.node.upgrade.fixtures import (
+    ScriptedUpgrade,
+    upgrade_fixture,  # noqa: F401
+)
 from tests.node.upgrade.test_service import start_trial
-from tests.support import upgrading_device
-from tests.support.upgrading_device import UpgradingDevice
 
 NO_NFT = "DNS for containers is unavailable: nft -f failed: ; run `edge-node install` again"
 
 
-async def verdict(device: UpgradingDevice) -> Regression | None:
-    await device.wait(16)
+def verdict(device: ScriptedUpgrade) -> Regression | None:
+    device.wait(16)
     health = device.exchange.read_health()
     baseline = device.exchange.read_record().baseline
     return health_gate.find_regression(baseline, health, health.written_at)
@@ -22,50 +27,45 @@ async def verdict(device: UpgradingDevice) -> Regression | None:
 
 @pytest.mark.parametrize("kind", ["nftables", "dns", "wireguard", "replication-process"])
 @pytest.mark.parametrize("was_broken", [False, True])
-def test_only_a_new_fault_fails_the_gate(kind: str, was_broken: bool):
-    async def check(device: UpgradingDevice) -> None:
-        if was_broken:
-            device.agent.problems.report(kind, "old text", "")
-        await start_trial(device)
-        device.start()
-        device.agent.problems.report(kind, "broken", "")
-        assert await verdict(device) == (None if was_broken else Regression("broken"))
-
-    upgrading_device.run(check)
+def test_only_a_new_fault_fails_the_gate(device: ScriptedUpgrade, kind: str, was_broken: bool):
+    if was_broken:
+        device.agent.problems.report(kind, "old text", "")
+    start_trial(device)
+    device.restart()
+    device.agent.problems.report(kind, "broken", "")
+    assert verdict(device) == (None if was_broken else Regression("broken"))
 
 
-@upgrading_device.scenario
-async def test_a_silent_tunnel_may_be_the_fault_of_a_neighbour(device: UpgradingDevice):
-    await start_trial(device)
+def test_a_silent_tunnel_may_be_the_fault_of_a_neighbour(device: ScriptedUpgrade):
+    start_trial(device)
     device.agent.problems.report("tunnel-traffic", "silent", "")
-    assert not (await verdict(device)).is_local
+    assert not (verdict(device)).is_local
 
 
-@upgrading_device.scenario
-async def test_an_unused_program_is_tested_until_it_works(device: UpgradingDevice):
-    await start_trial(device)
-    device.failed_tests = {"wireguard-test": "no wg"}
-    device.start()
-    assert await verdict(device) == Regression("no wg")
-    device.failed_tests = {}
-    assert await verdict(device) is None
+def test_an_unused_program_is_tested_until_it_works(device: ScriptedUpgrade, monkeypatch):
+    start_trial(device)
+    failed = {"wireguard-test": "no wg"}
+    monkeypatch.setattr(SimServices, "_test_system", AsyncMock(side_effect=lambda _: {**failed}))
+    device.restart()
+    assert verdict(device) == Regression("no wg")
+    failed.clear()
+    assert verdict(device) is None
 
 
 @pytest.mark.parametrize("was_broken", [False, True])
-def test_the_updater_of_0_3_0_gets_a_new_fault_in_a_field_that_it_knows(was_broken: bool):
-    async def check(device: UpgradingDevice) -> None:
-        if was_broken:
-            device.agent.emit_event("weak", "network", NO_NFT)
-        device.agent.emit_event("started", "n1", "edge-node started")
-        await start_trial(device)
-        device.change_record(baseline=replace(device.exchange.read_record().baseline, faults=None))
-        device.start()
-        device.agent.problems.report("nftables", "broken", "")
-        await device.wait(5)
-        assert bool(device.exchange.read_health().problem) != was_broken
-        assert device.service.loaded.allows_network_fallback() == was_broken
-
-    upgrading_device.run(check)
+def test_the_updater_of_0_3_0_gets_a_new_fault_in_a_field_that_it_knows(
+    device: ScriptedUpgrade, was_broken: bool
+):
+    if was_broken:
+        device.agent.emit_event("weak", "network", NO_NFT)
+    device.agent.emit_event("started", "n1", "edge-node started")
+    start_trial(device)
+    device.change_record(baseline=replace(device.exchange.read_record().baseline, faults=None))
+    device.restart()
+    device.agent.problems.report("nftables", "broken", "")
+    device.wait(5)
+    assert bool(device.exchange.read_health().problem) != was_broken
+    assert device.node.daemon.services.allows_network_fallback() == was_broken
 
 
 def test_the_warnings_of_a_failed_trial_do_not_excuse_the_next_one():
