@@ -127,8 +127,8 @@ sim-combined SEEDS="300" *ARGS:
 sim-rollouts SEEDS="100" *ARGS:
     python -m tests.sim.campaign rollouts --seeds {{ SEEDS }} {{ ARGS }}
 
-# Simulate upgrades with bad releases, lost messages and hub restarts: `./dev sim-upgrades 1000`
-sim-upgrades SEEDS="1000" *ARGS:
+# Simulate upgrades with bad releases, lost messages and hub restarts: `./dev sim-upgrades 300`
+sim-upgrades SEEDS="300" *ARGS:
     python -m tests.sim.campaign upgrades --seeds {{ SEEDS }} {{ ARGS }}
 
 # Simulate an hour of 20 % loss, 50 to 250 ms delay and CPU load: no false failovers

@@ -52,7 +52,7 @@ class _NoDatabase:
         return ()
 
 
-class _FullBlobStore(BlobStore):
+class _FullBlobStore(BlobStore, frozen=True):
     def has_image(self, *_: object, **__: object) -> bool:
         return True
 

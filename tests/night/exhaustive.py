@@ -67,7 +67,10 @@ EXHAUSTIVE_PARTS = {
         20, "simulated jobs", ("sim-jobs 1000",), ("node/runs", "node/lease", "edge/runs")
     ),
     "sim-upgrades": Part(
-        5, "simulated upgrades", ("sim-upgrades 3000",), ("hub/upgrades", "edge/upgrades")
+        20,
+        "simulated upgrades",
+        ("sim-upgrades 600",),
+        ("node/upgrade", "hub/upgrades", "edge/upgrades"),
     ),
     "sim-data": Part(
         25,

@@ -9,6 +9,7 @@ from edge.sim.results import availability, invariants
 from edge.sim.scenario.generators import BAD_NETWORK, fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from node.failover.boot_wait import BOOT_WAIT
 from node.failover.downtime_exchange import DowntimeExchange
 from node.reboot.coordinator import Coordinator
 
@@ -125,7 +126,7 @@ def test_data_fails_over_only_after_the_deadline(size, fault):
     for node in (site.nodes[each] for each in site.others(home)):
         node.boot()
         node.start_daemon()
-    site.wait(DOWNTIME - 15)
+    site.wait((BOOT_WAIT if fault == "power cut" else DOWNTIME) - 15)
     assert not site.hosts("db")
     site.wait(30)
     assert len(site.hosts("db")) == 1

@@ -17,7 +17,7 @@ from unittest import mock
 from msgspec.structs import replace
 
 from edge.documents.upgrades import Release
-from edge.model import Busy, Health
+from edge.model import Busy, Health, Serve
 from edge.rollout.shapes import Limit, Wave
 from edge.sim import fleet, network
 from edge.sim.device.updater import DEFECTS
@@ -42,7 +42,7 @@ SYSTEMS = ("package", "shop")
 SITE_SIZES = ((1,), (3,), (4,), (2, 1), (2, 2), (3, 1), (1, 1, 1), (2, 1, 1), (4, 2, 1))
 HEALTH = Health(tcp=":80", every=2.0)
 WORKLOADS = (  # the client's calls give each site a gateway
-    fake_workload("web", "none", every="*", health=HEALTH, reach="fleet"),
+    fake_workload("web", "none", every="*", health=HEALTH, serves=(Serve(port=80),), reach="fleet"),
     fake_workload("client", "none", every="*", busy=Busy(command=("busy",), at_most=600.0)),
 )
 

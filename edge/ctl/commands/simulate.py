@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 import msgspec
+from msgspec import structs
 
 from edge import manifest
 from edge.ctl.commands.shared import input_files
@@ -129,9 +130,13 @@ def _run_with_progress(plan: Scenario) -> SimulationResult:
 
 
 def _workloads(parsed: Manifest) -> tuple[Workload, ...]:
-    """Return the workloads with fake image digests, without contacting a registry."""
+    """Return the workloads with fake image digests, without contacting a registry.
+
+    Active hours are dropped, because the simulated time of day is arbitrary.
+    """
     names = manifest.images(parsed)
-    return manifest.resolve(parsed, {each: fleet.fake_image(each) for each in names})
+    resolved = manifest.resolve(parsed, {each: fleet.fake_image(each) for each in names})
+    return tuple(structs.replace(each, hours=None) for each in resolved)
 
 
 def _sites(texts: Sequence[str]) -> dict[str, int]:

@@ -197,3 +197,9 @@ def test_workload_with_device_files_and_cdi_names_runs_and_fails_over(simulate_j
     (outcome,) = simulate_json(text, "--kill", "n1@1s", "--for", "15s")["replicas"]
     assert outcome["takeovers"] == 1
     assert outcome["nodes"] in (["n2"], ["n3"])
+
+
+def test_active_hours_are_ignored(run_simulate):
+    nightly = WEB + 'hours = { opens = "0 2 * * *", lasts = "1h" }'
+    result = json.loads(run_simulate(nightly, *SHORT, "-o", "json"))
+    assert [len(each["nodes"]) for each in result["replicas"]] == [1, 1, 1]
