@@ -42,10 +42,7 @@ class ReplicaSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
 
 def read_settings(workload: Workload, label: str) -> ReplicaSettings | None:
     """Return the settings that `STOPPED_LABEL` or `SCALED_LABEL` records, if it is valid."""
-    try:
-        return msgspec.json.decode(workload.prefer.get(label, ""), type=ReplicaSettings)
-    except decoding.DECODE_ERRORS:  # no such label, or one that a manifest set
-        return None
+    return decoding.try_decode(workload.prefer.get(label, ""), ReplicaSettings)
 
 
 def write_settings(workload: Workload, label: str, saved: ReplicaSettings) -> Workload:

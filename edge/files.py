@@ -19,8 +19,9 @@ TEMPORARY_NAME_BYTES = 6  # keeps the temporary names of concurrent writers apar
 READ_CHUNK_BYTES = 16 * 1024  # most files in /proc and /sys fit in one read
 TEMPORARY_SUFFIX = ".part"
 """The suffix of temporary files; no other file may use it."""
-FORMAT_FILE, FORMAT_MAX = "format", 16
-"""The name and size limit of the file that holds a state folder's format version.
+FORMAT_MAX = 16  # bytes
+FORMAT_FILE = "format"
+"""The file that holds a state folder's format version.
 
 A folder without that file has version 1.
 """

@@ -16,6 +16,7 @@ from edge.conditions import Promotion
 from edge.documents import Report, schemas
 from edge.model import Condition, DeviceProblem
 from edge.services import firewalls
+from edge.text_utils import quoted_command
 
 if TYPE_CHECKING:  # devices do not load these
     from edge.api.alerts import AlertRow, Alerts
@@ -38,7 +39,6 @@ _ROTATION_PREFIXES = {
 _RESOLVING = " (resolving)"
 _EXIT_REGEX = r"ended with exit code (-?\d{1,10})"
 _PROMOTE_REGEX = r"edgectl volumes promote ([\w-]+/[\w-]+)@([\w-]+)(?: (--[\w-]+))?"
-_QUOTED_COMMAND_REGEX = r"`(edgectl [^`]+)`"
 _NO_TABLE_WARNING = "DNS for containers is unavailable"
 _NETWORK_WARNING_KINDS = {
     _NO_TABLE_WARNING: "nftables",
@@ -162,8 +162,8 @@ def _parse_reason(reason: str, failure: str) -> tuple[Condition, ...]:
         parsed.append(conditions.create(conditions.LOG_FORWARDING, "failed", problem=problem))
     if reason.endswith(_RUNS_COPY):
         parsed.append(conditions.create(conditions.COMPATIBLE_COPY, "running"))
-    if match := re.search(_QUOTED_COMMAND_REGEX, reason):
-        parsed.append(conditions.advise(match[1]))
+    if command := quoted_command(reason):
+        parsed.append(conditions.advise(command))
     return tuple(filter(None, parsed))
 
 

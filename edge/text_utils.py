@@ -147,6 +147,12 @@ def join_truncated(
     return f"{separator.join(items[:at_most])}{separator.rstrip(', ')} and {more} more"
 
 
+def quoted_command(text: str) -> str:
+    """Return the first `edgectl` command that a message puts in backticks, or ""."""
+    match = re.search(r"`(edgectl [^`]+)`", text)
+    return match[1] if match else ""
+
+
 def pluralise(count: int, noun: str) -> str:
     """Return a count with its noun: ``1 device``, ``2 devices``."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

@@ -167,8 +167,10 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
     hub_keys = identity.load(config.state)
     code = meta.get(adoption.META_ADOPTION_CODE, "")
     info = _hub_info(config, identity.server_cert_fingerprint(hub_keys), code)
-    info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_NAME_META_KEY, "")
-    info["database"], info["running"] = store.engine.name, _is_running(config)
+    info["key"] = hub_keys.key.public
+    info["fleet"] = meta.get(FLEET_NAME_META_KEY, "")
+    info["database"] = store.engine.name
+    info["running"] = _is_running(config)
     if config.database:
         info["hubs"] = _list_hubs(options, config, meta)
     _print_info(options, config, info)
@@ -225,8 +227,9 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     problems = delivery.send_test_alert(config.state, fleet, time.time())
     if options.o == "json":
         print(json.dumps(problems))
-    for name, problem in problems.items() if options.o != "json" else ():
-        print(f"{name:20} {problem or 'delivered'}")
+    else:
+        for name, problem in problems.items():
+            print(f"{name:20} {problem or 'delivered'}")
     if not problems:
         path = config.state / receivers.ALERTS_CONFIG_FILE
         print(f"no receivers are configured in {path}", file=sys.stderr)

@@ -19,15 +19,15 @@ from edge.install.release_store import HUB_STORE
 from edge.install.steps import FileSpec, InstallRequirements
 from hub.broker import apparmor
 from hub.keys import identity
-from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
+from hub.settings import DEFAULT_STATE_FOLDER, Settings
 
 PROGRAM = "edge-hub"
 UNIT_NAME = "edge-hub.service"
 SYSTEMD_UNIT_DIR = Path(__file__).parent / "systemd"
 PRIVATE_STATE_DIR = Path("/var/lib/private")
 """Where systemd keeps the state of a service with ``DynamicUser=``."""
-START_TIMEOUT, POLL_INTERVAL = 60.0, 0.2
-"""Seconds to wait for the hub to listen, and between attempts."""
+START_TIMEOUT = 60.0  # seconds to wait for the hub to listen
+POLL_INTERVAL = 0.2  # seconds
 
 
 class InstallOptions(Struct, frozen=True, kw_only=True):
@@ -96,7 +96,7 @@ def _edit_apparmor(edit: Callable[[str], str]) -> tuple[steps.InstallStep, ...]:
 
 def _wait_until_listening(settings: Settings) -> None:
     api = settings.api_address
-    host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
+    host = api.local_host
     deadline = time.monotonic() + START_TIMEOUT
     while True:
         try:

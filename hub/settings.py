@@ -45,6 +45,11 @@ class HostPort:
     host: str
     port: int
 
+    @property
+    def local_host(self) -> str:
+        """Return the host at which this machine reaches its own listener."""
+        return LOOPBACK[1] if self.host in WILDCARD_HOSTS else self.host
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
@@ -143,8 +148,7 @@ class Settings:
         if self.broker:
             return parse_broker_url(self.broker)
         builtin = self.builtin_broker_address
-        host = LOOPBACK[1] if builtin.host in WILDCARD_HOSTS else builtin.host
-        return HostPort(host=host, port=builtin.port)
+        return HostPort(host=builtin.local_host, port=builtin.port)
 
     @property
     def broker_url(self) -> str:

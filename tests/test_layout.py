@@ -35,7 +35,10 @@ TOP_LEVEL = {
 LONGEST_FUNCTION = 60  # lines, docstring not counted: what fits on one screen
 SLOW = 30  # seconds that a busy machine may take for anything
 TOOLS = {"ctl", "image", "lab", "sim"}  # subpackages of `edge` with their own class names
-RELEASED = {("edge", "Held")}  # released with two meanings
+RELEASED = {
+    ("edge", "Held"),  # released with two meanings
+    ("edge", "Problem"),  # the one in `edge.api` names a component in /openapi.json
+}
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
 

@@ -87,7 +87,7 @@ class Results(Struct, frozen=True, kw_only=True):
     results: tuple[Result, ...]
 
 
-class ErrorDetail(Struct, frozen=True, kw_only=True):
+class Problem(Struct, frozen=True, kw_only=True):
     """Why a request was rejected: a reason code and a message."""
 
     reason: str
@@ -97,7 +97,7 @@ class ErrorDetail(Struct, frozen=True, kw_only=True):
 class Error(Struct, frozen=True, kw_only=True):
     """An error response."""
 
-    error: ErrorDetail
+    error: Problem
 
 
 class Challenge(Struct, frozen=True, kw_only=True):

@@ -76,10 +76,8 @@ def is_digest(text: str) -> bool:
 
 def diff_ids(config: bytes) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers that an image configuration lists."""
-    try:
-        return msgspec.json.decode(config, type=_Config).rootfs.diff_ids or ()
-    except decoding.DECODE_ERRORS as error:
-        raise WireError(f"cannot read the image configuration: {error}") from error
+    parsed = decoding.decode(config, _Config, "cannot read the image configuration")
+    return parsed.rootfs.diff_ids or ()
 
 
 def encode_manifest(config: bytes, layers: Iterable[Layer]) -> bytes:

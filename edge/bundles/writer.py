@@ -89,7 +89,8 @@ class BundleWriter:
         checksum = self._pack_checksum.hexdigest()
         self._files.append(IndexEntry(name=path.name, size=self._pack_size, sha256=checksum))
         self._pack_number += 1
-        self._pack_size, self._pack_checksum = 0, hashlib.sha256()
+        self._pack_size = 0
+        self._pack_checksum = hashlib.sha256()
 
 
 @contextmanager

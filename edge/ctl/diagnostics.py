@@ -1,6 +1,5 @@
 """The findings of `edgectl doctor`: the fleet's problems, and the checks of this machine."""
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -18,7 +17,6 @@ from edge.units import DAY
 
 CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
 MAX_LISTED = 5
-QUOTED_COMMAND_PATTERN = re.compile(r"`(edgectl [^`]+)`")
 
 
 class LocalState(Struct, frozen=True, kw_only=True):
@@ -177,12 +175,6 @@ def broker_test_to_finding(check: BrokerCheck) -> Finding:
     """Convert the result of one of the hub's broker tests to a finding."""
     finding = {"ok": passed_finding, "problem": problem_finding}.get(check.level, warning_finding)
     return finding("broker", check.text, check.advice)
-
-
-def extract_suggested_command(text: str, default: str) -> str:
-    """Return the `edgectl` command quoted in one of its own errors, or the default advice."""
-    match = QUOTED_COMMAND_PATTERN.search(text)
-    return match[1] if match else default
 
 
 def _format_days(seconds: float) -> str:

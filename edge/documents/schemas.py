@@ -301,9 +301,10 @@ class _Searches(dict[type, _Search]):
 
     def __missing__(self, shape: type) -> _Search:
         shapes = {each.shape for each in self._features}
+        fields = struct_fields(shape) if issubclass(shape, msgspec.Struct) else ()
         inner = tuple(
             field.name
-            for field in (struct_fields(shape) if issubclass(shape, msgspec.Struct) else ())
+            for field in fields
             if any(shapes & _nested_types(each) for each in _structs_in(field.type))
         )
         own = (each for each in self._features if each.shape is shape)

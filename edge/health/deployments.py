@@ -6,12 +6,7 @@ from collections.abc import Iterator, Sequence
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.health import jobs, replicas
-from edge.health.problems import (
-    Kind,
-    Problem,
-    Subject,
-    deployment_subject,
-)
+from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
 from edge.text_utils import join_truncated, pluralise
 

@@ -3,18 +3,9 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge import (
-    disk_space,
-    legacy_status,
-)
+from edge import disk_space, legacy_status
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.health.problems import (
-    HUB,
-    Kind,
-    Problem,
-    Severity,
-    device_subject,
-)
+from edge.health.problems import HUB, Kind, Problem, Severity, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL
 from edge.text_utils import join_truncated

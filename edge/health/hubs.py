@@ -5,13 +5,7 @@ from collections.abc import Iterator
 from edge.api.blobs import RELEASE_USERS
 from edge.api.hub import NO_MQTT5_CAUSE
 from edge.health import disks
-from edge.health.problems import (
-    HUB,
-    Kind,
-    Problem,
-    Severity,
-    Subject,
-)
+from edge.health.problems import HUB, Kind, Problem, Severity, Subject
 from edge.health.rows import FleetRows
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.text_utils import join_truncated, pluralise

@@ -27,8 +27,8 @@ from edge.units import MIB
 CHUNK_BYTES = 4 * MIB
 CHUNKS_PER_SYNC = 16
 """Chunks written between syncs, so that reported progress does not outrun the disk."""
-BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
-"""The ioctls in linux/fs.h that reread the partition table and flush buffers."""
+BLKRRPART = 0x125F  # the ioctl in linux/fs.h that rereads the partition table
+BLKFLSBUF = 0x1261  # the ioctl that flushes buffers
 PROGRESS_AFTER_WRITE = 0.7
 """The progress (0 to 1) that is reported once the image is written, before it is verified."""
 

@@ -82,8 +82,8 @@ PortNumber = Annotated[int, Meta(ge=1, le=65535)]
 Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
 Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
 Environment = Annotated[dict[Short, Text], Meta(max_length=256)]
-FILE_MAX, FILES_MAX = 64 * 1024, 128 * 1024
-"""Size limits in bytes: of one configuration file, and of all files of a workload."""
+FILE_MAX = 64 * 1024  # bytes in one configuration file
+FILES_MAX = 128 * 1024  # bytes in all files of a workload
 FileText = Annotated[str, Meta(max_length=FILE_MAX)]
 
 

@@ -129,8 +129,11 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
     def settle(self, ask: Ask, places: Mapping[Slot, NodeName]) -> None:
         """Record the devices chosen for replicas; the caller has reserved the resources."""
         self.places.update(places)
-        for slot, name in places.items() if ask.beside else ():
-            self.places.update((each, name) for each, _ in colocation.colocated_replicas(ask, slot))
+        if ask.beside:
+            for slot, name in places.items():
+                self.places.update(
+                    (each, name) for each, _ in colocation.colocated_replicas(ask, slot)
+                )
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
         """Return the replica's current device, or else the one with most co-located replicas.
@@ -483,9 +486,11 @@ def _with_replicated_remedy(fleet: _Fleet, ask: Ask, waiting: Unplaced, node: No
 def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
     """Return the devices that can also run the jobs that share a volume with this service."""
     jobs = [each for each in group.sharers if each.run and not group.ask.workload.run]
+    if not jobs:
+        return {}
     return {
         name: node
-        for name, node in (nodes.items() if jobs else ())
+        for name, node in nodes.items()
         if not any(filters.eligible(e, site=node.site, labels=node.labels) for e in jobs)
     }
 

@@ -89,9 +89,10 @@ def find_left_behind_volumes(
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
     slots: dict[tuple[str, str], list[Slot]] = {}
     present: set[tuple[str, str, NodeName]] = set()
-    for slot, holder in places.items() if stored else ():
-        slots.setdefault((deployment_of(slot), workload_of(slot)), []).append(slot)
-        present.add((deployment_of(slot), workload_of(slot), holder))
+    if stored:
+        for slot, holder in places.items():
+            slots.setdefault((deployment_of(slot), workload_of(slot)), []).append(slot)
+            present.add((deployment_of(slot), workload_of(slot), holder))
     left = []
     for node, volume in stored:
         deployment = deployments.get(volume.deployment)

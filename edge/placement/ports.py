@@ -7,8 +7,9 @@ either is a wildcard. The IPv6 wildcard also covers IPv4, because Linux binds bo
 from edge.model import Port, Workload
 
 WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
-FUNCTION_PORT_MIN, SUGGESTED_PORT = 1024, 8080
-"""The lowest host port allowed for an HTTP trigger, and the port that errors suggest."""
+FUNCTION_PORT_MIN = 1024
+"""The lowest host port allowed for an HTTP trigger."""
+SUGGESTED_PORT = 8080  # in error messages
 
 
 def ports_conflict(first: Port, second: Port) -> bool:

@@ -18,7 +18,8 @@ DOCKER_HUB_HOST = "registry-1.docker.io"
 DOCKER_HUB_NAMESPACE = "library"
 LOGIN_SECRET_PREFIX = "-registry"  # noqa: S105 - a name prefix
 """The prefix of the names of secrets that hold registry credentials."""
-NAME_PREFIX_MAX, NAME_HASH_DIGITS = 40, 16  # characters in a secret's name
+NAME_PREFIX_MAX = 40  # characters in a secret's name
+NAME_HASH_DIGITS = 16
 
 
 class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

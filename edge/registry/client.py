@@ -28,6 +28,7 @@ import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from http import HTTPStatus
 from typing import Self
 from urllib.parse import quote, urlencode
 
@@ -48,14 +49,12 @@ from edge.registry.connection import (
 )
 from edge.web import proxies
 
-HTTP_OK = 200
-HTTP_PARTIAL_CONTENT = 206
-HTTP_UNAUTHORISED = 401
-HTTP_BAD_RANGE = 416
-HTTP_CREATED = 201
-HTTP_ACCEPTED = 202
-READ_STATUSES = (HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_BAD_RANGE)
-WRITE_STATUSES = (HTTP_CREATED, HTTP_ACCEPTED)
+READ_STATUSES = (
+    HTTPStatus.OK,
+    HTTPStatus.PARTIAL_CONTENT,
+    HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE,
+)
+WRITE_STATUSES = (HTTPStatus.CREATED, HTTPStatus.ACCEPTED)
 WRITE_METHODS = ("POST", "PUT")
 REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 ATTEMPTS_MAX = 6  # requests per operation: a login and a few redirects
@@ -193,7 +192,7 @@ class RegistryClient:
         if at == self._at and repository in self._logins:
             headers["Authorization"] = self._logins[repository]
         with self._exchange(at, "PUT", target, headers, body) as response:
-            if response.status != HTTP_CREATED:
+            if response.status != HTTPStatus.CREATED:
                 raise self._error(response, path)
             response.read_body()
 
@@ -226,7 +225,11 @@ class RegistryClient:
             else:  # never send credentials to another host, such as a blob store
                 sent_headers.pop("Authorization", None)
             with self._exchange(at, method, target, sent_headers, body) as response:
-                if response.status == HTTP_UNAUTHORISED and at == self._at and not is_new_login:
+                if (
+                    response.status == HTTPStatus.UNAUTHORIZED
+                    and at == self._at
+                    and not is_new_login
+                ):
                     is_new_login = True
                     response.read_body()
                     self._log_in(response.headers("WWW-Authenticate"), repository)
@@ -319,7 +322,7 @@ class RegistryClient:
             if self._access.username:
                 headers["Authorization"] = self._basic()
         with self._exchange(at, method, path, headers, body) as response:
-            if response.status != HTTP_OK:
+            if response.status != HTTPStatus.OK:
                 raise self._error(response, "")
             content = response.read_body()
         token = decoding.decode(content, _Token, f"cannot read the registry login token from {at}")
@@ -348,9 +351,9 @@ def _api_path(repository: str, collection: str, reference: str) -> str:
 def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
     """Return a reader at ``offset``, even if the registry sends the whole blob."""
     length = response.header("Content-Length")
-    if response.status == HTTP_BAD_RANGE:  # nothing is left of it
+    if response.status == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:  # nothing is left of it
         return BlobReader(response, offset, offset)
-    if response.status == HTTP_PARTIAL_CONTENT:
+    if response.status == HTTPStatus.PARTIAL_CONTENT:
         byte_range, _, total = response.header("Content-Range").partition("/")
         if byte_range.split("-")[0].strip() != f"bytes {offset}":
             raise WireError("cannot download an image blob: the registry sent the wrong byte range")

@@ -15,7 +15,8 @@ TOO_MANY_REQUESTS = 429
 HTTP_SERVER_ERROR = 500
 DEFAULT_RETRY_AFTER = 60.0  # seconds
 RETRY_AFTER_TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
-TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages
+TLS_REQUIRED_MARKER = b"HTTPS"  # in Go's and nginx's error pages
+MARKER_SEARCH_BYTES = 1000
 ERROR_MESSAGE_LENGTH_MAX = 160  # characters
 
 

@@ -161,11 +161,8 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
 
 
 def _end(kind: bytes, rest: bytes) -> RemoteCallResult:
-    try:
-        if kind == END_RECORD:
-            return msgspec.json.decode(rest, type=RemoteCallResult)
-    except decoding.DECODE_ERRORS as error:
-        raise WireError("cannot read the result of the remote call") from error
+    if kind == END_RECORD:
+        return decoding.decode(rest, RemoteCallResult, "cannot read the result of the remote call")
     raise WireError("cannot read remote call data: unknown message type")
 
 

@@ -7,8 +7,6 @@
 | rest | the greeting's key, the introduction, or a numbered encrypted record |
 """
 
-from collections.abc import Iterable
-
 import msgspec
 
 from edge.errors import WireError
@@ -16,7 +14,6 @@ from edge.errors import WireError
 CALL_ID_BYTES = 16
 FRAME_BYTES_MAX = 64 * 1024
 """The size limit of a frame; it must fit a signed command that is base64-encoded twice."""
-LENGTH_PREFIX_BYTES = 4
 CLIENT_HELLO_FRAME = 1
 DEVICE_HELLO_FRAME = 2
 ENCRYPTED_FRAME = 3
@@ -46,21 +43,3 @@ def decode(data: bytes) -> RemoteCallFrame:
     kind = data[CALL_ID_BYTES]
     content = data[CALL_ID_BYTES + 1 :]
     return RemoteCallFrame(call=call, kind=kind, content=content)
-
-
-def pack_frames(frames: Iterable[bytes]) -> bytes:
-    """Concatenate frames into one body, each prefixed with its length."""
-    return b"".join(len(each).to_bytes(LENGTH_PREFIX_BYTES, "big") + each for each in frames)
-
-
-def unpack_frames(body: bytes) -> tuple[bytes, ...]:
-    """Split a body into frames; raise `WireError` if it is truncated."""
-    frames = []
-    offset = 0
-    while offset < len(body):
-        begin = offset + LENGTH_PREFIX_BYTES
-        offset = begin + int.from_bytes(body[offset:begin], "big")
-        if offset > len(body) or begin > len(body):
-            raise WireError("cannot read remote call data: the last frame is truncated")
-        frames.append(body[begin:offset])
-    return tuple(frames)

@@ -22,9 +22,11 @@ def readable_workloads(
 ) -> dict[str, Workload]:
     """Return the producers whose logs a collector may read, by full name."""
     reader = find_workload(deployments, collector)
+    if reader is None:
+        return {}
     return {
         name: producer
-        for name in (reader.logs_from if reader else ())
+        for name in reader.logs_from
         if name != collector and (producer := find_workload(deployments, name))
         if deployment_of(name) == deployment_of(collector) or collector in producer.logs_to
     }

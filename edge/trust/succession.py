@@ -13,13 +13,7 @@ from functools import cache
 from msgspec import structs
 
 from edge import envelope
-from edge.documents import (
-    Control,
-    Node,
-    Tombstone,
-    Voucher,
-    kinds,
-)
+from edge.documents import Control, Node, Tombstone, Voucher, kinds
 from edge.documents.base import SettingsDocument
 from edge.sealing import Signer
 from edge.trust import approvals, authority

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 DASHBOARD_SECTIONS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
 """The first path segment of every page except the fleet overview at ``/``."""
-STATIC_PREFIX, LIVE_PREFIX = "/static", "/live"
-"""The URL prefixes of the dashboard's static files and of its live page updates."""
+STATIC_PREFIX = "/static"  # of the dashboard's static files
+LIVE_PREFIX = "/live"  # of its live page updates
 # Tutti's names never start with a dot or need escaping.
 _NAME = r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}"
 _PAGE = rf"(?:/|/(?:{'|'.join(DASHBOARD_SECTIONS)})(?:/{_NAME})?)"

@@ -5,13 +5,12 @@ Only operators with fleet-wide permissions (no scope) may create or revoke them.
 
 import base64
 import secrets
+from http import HTTPStatus
 
-import msgspec
 from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge import decoding
 from edge.api.access import Certificates
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.errors import RequestError
@@ -22,7 +21,6 @@ from hub.api.openapi import (
     Route,
 )
 from hub.api.permissions import Access
-from hub.api.requests import HTTP_BAD_REQUEST, HTTP_CONFLICT, HTTP_FORBIDDEN
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
@@ -60,7 +58,7 @@ class DashboardLinkRoutes(Struct):
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"
-            raise RequestError(HTTP_BAD_REQUEST, "no-dashboard", problem)
+            raise RequestError(HTTPStatus.BAD_REQUEST, "no-dashboard", problem)
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
@@ -99,13 +97,13 @@ class DashboardLinkRoutes(Struct):
         ]
         if any(each.name == link.name for each in kept):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
-            raise RequestError(HTTP_CONFLICT, "conflict", problem)
+            raise RequestError(HTTPStatus.CONFLICT, "conflict", problem)
         expired = [each for each in kept if each.ends_at <= link.made_at]
         if expired and len(kept) >= links.SHARE_LINKS_MAX:
             kept.remove(min(expired, key=lambda each: each.ends_at))
         if len(kept) >= links.SHARE_LINKS_MAX:
             problem = f"there are {len(kept)} dashboard links already; revoke some"
-            raise RequestError(HTTP_BAD_REQUEST, "too-many", problem)
+            raise RequestError(HTTPStatus.BAD_REQUEST, "too-many", problem)
         return links.encode_share_links((*kept, link))
 
     def _drop(self, name: str) -> str:
@@ -122,7 +120,7 @@ def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -
     key = request.state.operator
     if key not in readers.fleet_wide_operator_keys(ledger):
         problem = f"cannot {action}: only an operator with fleet-wide permissions may do that"
-        raise RequestError(HTTP_FORBIDDEN, "out-of-scope", problem)
+        raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
     return readers.operator_name(ledger, key)
 
 
@@ -130,10 +128,7 @@ async def _read_link_request(request: Request) -> LinkWish:
     # The body is too small to need a memory quota.
     no_quota = QuotaReservation(ResourceQuota(total_max=0, sender_max=0), "")
     body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
-    try:
-        return msgspec.json.decode(body, type=LinkWish)
-    except decoding.DECODE_ERRORS as error:
-        raise requests.malformed_request_error(str(error)) from error
+    return requests.decode_body(body, LinkWish)
 
 
 class CertificateRoutes(Struct):

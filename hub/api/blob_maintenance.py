@@ -4,10 +4,10 @@ import asyncio
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from http import HTTPStatus
 
 from edge.api.blobs import UPGRADE_USER, BlobQuery, FollowerReport, ImageStore
 from edge.errors import RequestError
-from hub.api.requests import HTTP_UNAVAILABLE
 from hub.blobs import downloads, inventory, retention
 from hub.blobs.collector import COLLECTION_INTERVAL, GarbageCollector
 from hub.blobs.jobs import VerifyFile
@@ -44,8 +44,9 @@ class StoreMaintenance:
     async def answer_follower(self, report: FollowerReport) -> dict[str, frozenset[str]]:
         """Record a follower's images, and return this hub's when the follower lacks any."""
         if self._is_stopped:
-            raise RequestError(HTTP_UNAVAILABLE, "busy", "it is shutting down")
-        self._reports[report.address], uploaded = report, self.uploads.next_change_event()
+            raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", "it is shutting down")
+        self._reports[report.address] = report
+        uploaded = self.uploads.next_change_event()
         images = await asyncio.to_thread(inventory.complete_images, self._store)
         is_copied = all(e <= report.images.get(key, frozenset()) for key, e in images.items())
         if is_copied and not report.failing:

@@ -5,15 +5,14 @@ An image that the caller may not read gets the same response as one that does no
 
 import asyncio
 from collections.abc import Callable, Iterable
+from http import HTTPStatus
 from typing import TypeVar
 
-import msgspec
 from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 
-from edge import decoding
 from edge.api import blobs as api
 from edge.api.blobs import (
     BlobQuery,
@@ -44,7 +43,6 @@ from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
 
 BINARY_MEDIA_TYPE = "application/octet-stream"
-HTTP_ACCEPTED = 202
 BLOB_MAX_BYTES = 64 * GIB
 QUERY_MAX_BYTES = 256 * 1024
 UPLOAD_TIMEOUT = 600.0
@@ -56,7 +54,7 @@ DELTA_WAIT = 20.0
 DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
 """Concurrent downloads, in total and per device or operator. Other requests must still fit."""
 BINARY = Raw("success", BINARY_MEDIA_TYPE)
-DELTA_PENDING = {HTTP_ACCEPTED: {"description": "a delta is being made; ask again"}}
+DELTA_PENDING = {HTTPStatus.ACCEPTED: {"description": "a delta is being made; ask again"}}
 FIRST_PIECE_PARAM = query_param("first_piece", Counter, "the number of the piece after the header")
 BodyT = TypeVar("BodyT")
 
@@ -119,7 +117,7 @@ class BlobRoutes:
     async def report_follower(self, request: Request) -> Response:
         """Record which images a follower hub has, and return those of this hub."""
         if request.state.device != api.FOLLOWER_LOGIN:
-            raise RequestError(requests.HTTP_FORBIDDEN, "not-authorised", "only a hub may do this")
+            raise RequestError(HTTPStatus.FORBIDDEN, "not-authorised", "only a hub may do this")
         report = await self._read_json(request, FollowerReport, api.UPLOAD_BODY_MAX_BYTES)
         return requests.as_json(LeaderImages(images=await self.maintenance.answer_follower(report)))
 
@@ -229,14 +227,14 @@ class BlobRoutes:
         if job is not None:
             done, _ = await asyncio.wait([self.worker.start_delta(job)], timeout=DELTA_WAIT)
             if not done:
-                return Response(status_code=HTTP_ACCEPTED)
+                return Response(status_code=HTTPStatus.ACCEPTED)
         try:
             body = await asyncio.to_thread(
                 downloads.open_smallest, store, digest, bases, first_piece
             )
         except OSError as error:  # such as a delta that was just evicted
             problem = f"cannot read layer {digest}: {error.strerror}"
-            raise RequestError(requests.HTTP_UNAVAILABLE, "busy", problem) from error
+            raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem) from error
         caller = request.state.device or request.state.operator
         return _PackResponse(body, self._downloads.reserve(caller))
 
@@ -272,10 +270,7 @@ class BlobRoutes:
     async def _read_json(self, request: Request, kind: type[BodyT], limit: int) -> BodyT:
         with self._bodies.reserve(request.state.device or request.state.operator) as hold:
             body = await requests.read_body(request, limit, hold)
-        try:
-            return msgspec.json.decode(body, type=kind)
-        except decoding.DECODE_ERRORS as error:
-            raise requests.malformed_request_error(str(error)) from error
+        return requests.decode_body(body, kind)
 
     async def _upload(
         self, request: Request, make_job: Callable[[bytes], StorePieces | StoreIndex]
@@ -327,7 +322,7 @@ class _PackResponse(StreamingResponse):
                 await super().__call__(scope, receive, send_in_time)
             else:
                 problem = "too many downloads are in progress"
-                refusal = requests.error_response(requests.HTTP_UNAVAILABLE, "busy", problem)
+                refusal = requests.error_response(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem)
                 await refusal(scope, receive, send)
 
 

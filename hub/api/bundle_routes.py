@@ -1,13 +1,12 @@
 """The routes that export a site's offline bundle, and import the reports that it carries back."""
 
 from functools import partial
+from http import HTTPStatus
 
-import msgspec
 from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge import decoding
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.bundles import reports
 from edge.errors import RequestError
@@ -50,16 +49,16 @@ class BundleRoutes(Struct):
         problem = f"cannot export a bundle for site {site}"
         if state.recovery.is_recovering or not state.is_trusted_by_fleet:
             reason = "the hub signs nothing at the moment; see `edgectl doctor`"
-            raise RequestError(requests.HTTP_CONFLICT, "conflict", f"{problem}: {reason}")
+            raise RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}: {reason}")
         excluded = {e.name: why for e in members if (why := offline_sites.exclusion_reason(e))}
         included = [each for each in members if each.name not in excluded]
         if not included:
             reason = join_truncated(f"{name}: {why}" for name, why in excluded.items())
-            raise RequestError(requests.HTTP_CONFLICT, "no-devices", f"{problem}: {reason}")
+            raise RequestError(HTTPStatus.CONFLICT, "no-devices", f"{problem}: {reason}")
         operator = state.ledger.operators[request.state.operator]
         check = partial(bundle_rows.permission_problem, operator, included, now)
         if reason := await writer.sign_ahead(frozenset(each.device for each in included), check):
-            raise RequestError(requests.HTTP_FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
+            raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
         text = "signed the site's assignments for an offline bundle"
         writer.emit_event("assigned", site, text, site=site, operator=operator.name)
         return requests.as_json(bundle_rows.site_export(writer.state, included, excluded))
@@ -76,10 +75,7 @@ class BundleRoutes(Struct):
         """Decrypt, verify and store a device's status report."""
         with self.bodies.reserve(requests.client_rate_limit_key(request)) as hold:
             body = await requests.read_body(request, REPORT_REQUEST_MAX_BYTES, hold)
-        try:
-            box = msgspec.json.decode(body, type=ReportFile).box
-        except decoding.DECODE_ERRORS as error:
-            raise requests.malformed_request_error(str(error)) from error
+        box = requests.decode_body(body, ReportFile).box
         report = reports.open_report(box, self.writer.identity.key)
         if report is None:
             problem = "it is damaged, or was written for another fleet's hub"

@@ -56,9 +56,7 @@ def site_export(
         ExportedDevice(
             name=each.name,
             device=each.device,
-            architecture=each.latest.facts.architecture
-            if each.latest and each.latest.facts
-            else "",
+            architecture=each.facts.architecture if each.facts else "",
             batches=tuple(
                 tuple(numbers.setdefault(document.envelope, len(numbers)) for document in batch)
                 for batch in _batches(state, each)
@@ -107,13 +105,13 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     """
     cache = state.cache
     assignment = state.assignments[status.device]
-    held = {each.stream: each for each in status.latest.report.held} if status.latest else {}
+    held = {each.stream: each for each in status.held}
     since = (held["trust"].version,) if "trust" in held else (0,)
     yield from _split(each for each in cache.trust if each.counter > since)
     own = status.filter_readable(_cached(state, kinds.streams_for("device", status.device)))
     yield from _split((*_cached(state, ["revocation"]), *own))
     names = offline_sites.deployment_names([assignment])
-    names |= {each.deployment for each in (status.latest.report.replicas if status.latest else ())}
+    names |= {each.deployment for each in status.replicas}
     names |= {each.split("/")[1] for each in held if each.startswith(("deployment/", "secret/"))}
     plan = state.ledger.plans.get(status.site)
     streams = kinds.streams_for("fleet")
@@ -145,8 +143,7 @@ def _needed_workloads(state: HubState, status: DeviceStatus) -> Iterator[Workloa
 
     A revision in the last report counts as present only if no bundle can have replaced it since.
     """
-    replicas = status.latest.report.replicas if status.latest else ()
-    healthy = {(each.slot, each.version) for each in replicas if each.healthy}
+    healthy = {(each.slot, each.version) for each in status.replicas if each.healthy}
     for place in state.assignments[status.device].replicas:
         name = place.deployment
         newest = state.ledger.deployments.get(place.deployment)

@@ -7,6 +7,7 @@ Both are plain HTTPS requests, so a remote call works through any proxy that `ed
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 
 import msgspec
 from starlette.requests import Request
@@ -28,7 +29,6 @@ from hub.api.openapi import (
 )
 from hub.api.permissions import Access
 from hub.api.polling import LongPoller
-from hub.api.requests import HTTP_CONFLICT
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
 from hub.intake.writer import StateWriter
@@ -118,10 +118,10 @@ class RemoteCallRoutes:
         latest = state.reports.get(device)
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
-            raise RequestError(HTTP_CONFLICT, "not-connected", problem)
+            raise RequestError(HTTPStatus.CONFLICT, "not-connected", problem)
         if latest and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA:
             problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
-            raise RequestError(HTTP_CONFLICT, "too-old", problem)
+            raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
 
     def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
         """Open a remote call on its first frame; for later frames, check that the call exists."""

@@ -5,6 +5,7 @@ A large fleet is rendered in batches, so that other requests are not blocked.
 
 import asyncio
 from collections.abc import Callable
+from http import HTTPStatus
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -18,7 +19,6 @@ from hub.api.openapi import (
     Route,
 )
 from hub.api.permissions import Access
-from hub.api.requests import HTTP_UNAUTHORISED
 from hub.fleet import replication
 from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
@@ -50,7 +50,7 @@ class MetricsRoutes(Struct):
         if token is None or not tokens.find_integration_by_token(token, ledger, revoked):
             self._admit(request)
             problem = "missing or invalid metrics token: see `edgectl integrations`"
-            raise RequestError(HTTP_UNAUTHORISED, "no-token", problem)
+            raise RequestError(HTTPStatus.UNAUTHORIZED, "no-token", problem)
         exposition = await self._exposition()
         return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
@@ -87,8 +87,7 @@ class MetricsRoutes(Struct):
                 latest = self._writer.history.latest(name)
                 row = rows.node_row(view, device)
                 metrics.add_device_metrics(exposition, row, latest, max(expiries, default=0.0))
-                if device.latest:
-                    metrics.add_job_metrics(exposition, row, device.latest.report.replicas)
+                metrics.add_job_metrics(exposition, row, device.replicas)
             if count % DEVICES_PER_RENDER_BATCH == 0:
                 await asyncio.sleep(0)
         return exposition

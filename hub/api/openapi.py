@@ -14,10 +14,7 @@ from msgspec import Meta
 
 from edge import envelope
 from edge.api import schemas
-from edge.api.blobs import (
-    DEVICE_AUTH_SCHEME,
-    Digest,
-)
+from edge.api.blobs import DEVICE_AUTH_SCHEME, Digest
 from edge.api.hub import Error
 from edge.api.schemas import JsonObject
 from edge.envelope import Envelope

@@ -5,6 +5,8 @@ Every error response is ``{"error": {"reason", "problem"}}``. A route raises
 """
 
 import asyncio
+from http import HTTPStatus
+from typing import TypeVar
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -12,24 +14,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Match, Route
 
-from edge.api.hub import Error, ErrorDetail
+from edge import decoding
+from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
-HTTP_OK = 200
-HTTP_NOT_MODIFIED = 304
-HTTP_BAD_REQUEST = 400
-HTTP_UNAUTHORISED = 401
-HTTP_FORBIDDEN = 403
-HTTP_NOT_FOUND = 404
-HTTP_METHOD_NOT_ALLOWED = 405
-HTTP_REQUEST_TIMEOUT = 408
-HTTP_CONFLICT = 409
-HTTP_TOO_LARGE = 413
-HTTP_TOO_MANY_REQUESTS = 429
-HTTP_INTERNAL_ERROR = 500
-HTTP_UNAVAILABLE = 503
+BodyT = TypeVar("BodyT")
+
 JSON_MEDIA_TYPE = "application/json"
 UPCOMING_DEPLOY_HEADER = "tutti-deploying"
 """Request header by which `edgectl` announces a deploy, so devices can start Podman early."""
@@ -44,17 +36,17 @@ QUERY_INT_MAX_DIGITS = 16  # of a number in a query; counters stay under 2**53
 WAIT_PARAM_MAX_SECONDS = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
 
-def as_json(value: object, status: int = HTTP_OK) -> Response:
+def as_json(value: object, status: int = HTTPStatus.OK) -> Response:
     """Return a value as a JSON response."""
     return Response(msgspec.json.encode(value), status, media_type=JSON_MEDIA_TYPE)
 
 
 def not_found(problem: str) -> RequestError:
-    return RequestError(HTTP_NOT_FOUND, "not-found", problem)
+    return RequestError(HTTPStatus.NOT_FOUND, "not-found", problem)
 
 
 def malformed_request_error(problem: str) -> RequestError:
-    return RequestError(HTTP_BAD_REQUEST, "malformed", problem)
+    return RequestError(HTTPStatus.BAD_REQUEST, "malformed", problem)
 
 
 async def handle_request_error(request: Request, error: Exception) -> Response:
@@ -64,13 +56,13 @@ async def handle_request_error(request: Request, error: Exception) -> Response:
     """
     if isinstance(error, RequestError):
         response = error_response(error.status, error.reason, str(error))
-        if error.status == HTTP_UNAUTHORISED:
+        if error.status == HTTPStatus.UNAUTHORIZED:
             response.headers["WWW-Authenticate"] = "Bearer"
         return response
-    status = error.status_code if isinstance(error, HTTPException) else HTTP_BAD_REQUEST
-    reason = "not-found" if status == HTTP_NOT_FOUND else "refused"
+    status = error.status_code if isinstance(error, HTTPException) else HTTPStatus.BAD_REQUEST
+    reason = "not-found" if status == HTTPStatus.NOT_FOUND else "refused"
     response = error_response(status, reason, str(error))
-    if status == HTTP_METHOD_NOT_ALLOWED:
+    if status == HTTPStatus.METHOD_NOT_ALLOWED:
         response.headers["Allow"] = ", ".join(sorted(_allowed_methods(request)))
     return response
 
@@ -84,17 +76,17 @@ def _allowed_methods(request: Request) -> set[str]:
 
 async def handle_store_error(_request: Request, error: Exception) -> Response:
     """Return a 503 response for a request that changed nothing because a database write failed."""
-    return error_response(HTTP_UNAVAILABLE, "not-stored", str(error))
+    return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "not-stored", str(error))
 
 
 async def handle_internal_error(_request: Request, error: Exception) -> Response:
     """Return a 500 response for an unexpected exception. The traceback goes to the log."""
     problem = f"internal error ({type(error).__name__}); see the hub's log"
-    return error_response(HTTP_INTERNAL_ERROR, "defect", problem)
+    return error_response(HTTPStatus.INTERNAL_SERVER_ERROR, "defect", problem)
 
 
 def error_response(status: int, reason: str, problem: str) -> Response:
-    return as_json(Error(error=ErrorDetail(reason=reason, problem=problem)), status)
+    return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
 
 
 async def read_body(
@@ -113,14 +105,22 @@ async def read_body(
                 content += part
                 if len(content) > limit:
                     problem = f"the request body is larger than {limit} bytes"
-                    raise RequestError(HTTP_TOO_LARGE, "too-large", problem)
+                    raise RequestError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "too-large", problem)
                 if len(content) > QUOTA_EXEMPT_BODY_BYTES and not quota.try_reserve_more(len(part)):
                     problem = "too many uploads are in progress; try again in a moment"
-                    raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
+                    raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
         problem = f"the request body did not arrive within {seconds:g} s"
-        raise RequestError(HTTP_REQUEST_TIMEOUT, "too-slow", problem) from error
+        raise RequestError(HTTPStatus.REQUEST_TIMEOUT, "too-slow", problem) from error
     return bytes(content)
+
+
+def decode_body(body: bytes, shape: type[BodyT]) -> BodyT:
+    """Decode a JSON request body; raise a 400 error if it is malformed."""
+    try:
+        return msgspec.json.decode(body, type=shape)
+    except decoding.DECODE_ERRORS as error:
+        raise malformed_request_error(str(error)) from error
 
 
 def client_rate_limit_key(request: Request) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct, field, structs
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
-from edge.documents import Control, Deployment
+from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout_status import ROLLED_BACK_PHASES
@@ -33,7 +33,6 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
     fleet: FleetView
     placement: CurrentPlacement
     rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
-    controls: Mapping[str, Control] = field(default_factory=dict)
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Deployment name → devices that cannot update until an operator signs a rollout command."""
 
@@ -41,17 +40,15 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
 def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     """Return a snapshot of the fleet and its rollouts as of ``now``."""
     view = state.view(now)
-    ledger = state.ledger
     return RolloutSnapshot(
         fleet=view,
         placement=CurrentPlacement(
-            fleet=ledger.fleet,
+            fleet=state.ledger.fleet,
             statuses=view.statuses,
             last=state.assignments,
             slot_owners=state.slot_owners,
         ),
         rollouts=state.rollout_states,
-        controls=ledger.controls,
         stranded={name: each.stranded for name, each in state.evidence.items()},
     )
 
@@ -99,7 +96,7 @@ def _rollout_row(
     step = progress.step if progress else _all_at_once_step(newest, replicas)
     limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None
-    if order := snapshot.controls.get(name):
+    if order := snapshot.fleet.ledger.controls.get(name):
         control = ControlRow(version=order.version, action=order.action, target=order.target)
     return RolloutRow(
         name=name,
@@ -156,8 +153,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     return {
         Slot(place.slot): device.name
         for device in fleet.statuses.values()
-        if not device.is_revoked and (assignment := fleet.assignments.get(device.device))
-        for place in assignment.replicas
+        for place in device.assigned_replicas(fleet.assignments)
         if place.deployment == name
     }
 

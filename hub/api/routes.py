@@ -17,6 +17,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -260,7 +261,7 @@ class Api:
     async def check_broker(self, _request: Request) -> Response:
         if not self._writer.queue.can_check_broker:
             problem = "cannot test the broker: it has not started; see the hub's log"
-            raise RequestError(requests.HTTP_CONFLICT, "no-broker", problem)
+            raise RequestError(HTTPStatus.CONFLICT, "no-broker", problem)
         return requests.as_json(await self._writer.queue.check_broker())
 
     @Route(
@@ -340,7 +341,7 @@ class Api:
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
             self._writer.backlog.record_rejected_message(refused, now)
-            status = HTTP_STATUSES.get(refused.reason, requests.HTTP_FORBIDDEN)
+            status = HTTP_STATUSES.get(refused.reason, HTTPStatus.FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
         self._rate_limits.refund_token(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
@@ -638,7 +639,7 @@ class Api:
             if not session:
                 self._admit(request)
                 problem = "no valid session; log in by signing a nonce from /v1/challenge"
-                raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
+                raise RequestError(HTTPStatus.UNAUTHORIZED, "no-session", problem)
             request.state.operator = session.key
             request.state.device = ""
             writer = self._writer
@@ -648,7 +649,7 @@ class Api:
             request.state.restricted = key = sessions.restricted_key(session.key, ledger)
             name = request.path_params.get("name", requests.get_query_param(request, "deployment"))
             if key and (problem := permissions.route_problem(key, access, name, ledger)):
-                raise RequestError(requests.HTTP_FORBIDDEN, "out-of-scope", problem)
+                raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
             return await endpoint(request)
 
         return guarded
@@ -666,9 +667,9 @@ class Api:
             device = self._sessions.find_device(header, ledger, self._writer.clock())
             if not device:
                 problem = "no valid login; sign a nonce from /v1/challenge"
-                raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
+                raise RequestError(HTTPStatus.UNAUTHORIZED, "no-session", problem)
             if ledger.is_revoked(device):
-                raise RequestError(requests.HTTP_FORBIDDEN, "revoked", "this device was revoked")
+                raise RequestError(HTTPStatus.FORBIDDEN, "revoked", "this device was revoked")
             request.state.device = device
             request.state.restricted = None
             response = await endpoint(request)
@@ -686,7 +687,7 @@ class Api:
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._writer.backlog.counters["request: too-many"] += 1
             problem = "too many rejected requests from this address; wait a moment"
-            raise RequestError(requests.HTTP_TOO_MANY_REQUESTS, "too-many", problem)
+            raise RequestError(HTTPStatus.TOO_MANY_REQUESTS, "too-many", problem)
         return address
 
     def _view(self) -> FleetView:
@@ -698,7 +699,7 @@ class Api:
         wait = requests.parse_wait_param(request) if etag else 0.0
         result = await self.poll.wait_for_change(render, etag, wait)
         if result.tag == etag:
-            return Response(status_code=requests.HTTP_NOT_MODIFIED, headers={"ETag": etag})
+            return Response(status_code=HTTPStatus.NOT_MODIFIED, headers={"ETag": etag})
         return Response(result.body, media_type=JSON_MEDIA_TYPE, headers={"ETag": result.tag})
 
 

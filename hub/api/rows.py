@@ -88,8 +88,8 @@ def with_reverted_upgrade(page: Nodes, view: FleetView, plan: Callable[[], Upgra
 
 def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     """Return a device's entry in the API's device list."""
-    report = device.latest.report if device.latest else None
-    facts = device.latest.facts if device.latest else None
+    report = device.report
+    facts = device.facts
     upgrade = report.upgrade if report else None
     member = view.ledger.members[device.device]
     document = view.ledger.nodes.get(device.device)
@@ -98,7 +98,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         brief_node_row(view, device),
         labels=dict(sorted(device.labels.items())),
         address=report.address if report else "",
-        revisions=_revisions(report.replicas if report else ()),
+        revisions=_revisions(device.replicas),
         facts=_facts(facts) if facts else None,
         device_marks=facts.device_marks if facts else "",
         cdi_devices=cdi.select_names(facts.devices) if facts else (),
@@ -107,7 +107,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         member=member.digest,
         approved_scopes=tuple(sorted(approvers(view.ledger, device.device))),
         node_version=document.version if document else 0,
-        held={each.stream: each.version for each in report.held} if report else {},
+        held={each.stream: each.version for each in device.held},
         joined_at=min(issued, default=0.0),
         version=device.agent_version,
         former_slots=tuple(view.former_slots.get(device.name, ())),
@@ -117,8 +117,8 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
 
 def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     """Return the part of `node_row` that `edge.health` reads, which the hub builds all the time."""
-    report = device.latest.report if device.latest else None
-    facts = device.latest.facts if device.latest else None
+    report = device.report
+    facts = device.facts
     link = device_connectivity(view, device)
     return NodeRow(
         name=device.name,
@@ -255,8 +255,7 @@ def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
     for device in view.statuses.values():
         if device.is_revoked:
             continue
-        assignment = view.assignments.get(device.device)
-        for place in assignment.replicas if assignment else ():
+        for place in device.assigned_replicas(view.assignments):
             expected[place.deployment] += 1
         if not _is_unreachable(device, device_connectivity(view, device)):
             for slot, status in _reported(device).items():
@@ -275,8 +274,7 @@ def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
 
 
 def _reported(device: DeviceStatus) -> dict[str, ReplicaStatus]:
-    latest = device.latest
-    return {each.slot: each for each in latest.report.replicas} if latest else {}
+    return {each.slot: each for each in device.replicas}
 
 
 def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
@@ -305,9 +303,8 @@ def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
 def _replicas_on(
     view: FleetView, device: DeviceStatus, prefix: str, candidates: Mapping[str, FailoverCandidates]
 ) -> Iterator[ReplicaRow]:
-    assignment = view.assignments.get(device.device)
-    report = device.latest.report if device.latest else None
-    wanted = {each.slot: each for each in assignment.replicas} if assignment else {}
+    report = device.report
+    wanted = {each.slot: each for each in device.assigned_replicas(view.assignments)}
     reported = _reported(device)
     link = device_connectivity(view, device)
     is_unreachable = _is_unreachable(device, link)
@@ -398,8 +395,7 @@ def _unreported_status(view: FleetView, device: DeviceStatus, place: ReplicaPlac
         problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
         return _waiting(place, f"{problem}; upgrade the device, or deploy again")
     assignment = view.cache.get(f"assignment/{device.device}")
-    held = device.latest.report.held if device.latest else ()
-    if assignment and any(each.digest == assignment.digest for each in held):
+    if assignment and any(each.digest == assignment.digest for each in device.held):
         reason = "the device has received it but not started it; see `edgectl events`"
         return conditions.add(_waiting(place, reason), conditions.advise("edgectl events"))
     return _waiting(place, "scheduled; waiting for the device to report")
@@ -489,17 +485,14 @@ def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
 
 def _expected(view: FleetView, name: str) -> Iterator[Expected]:
     for device in view.statuses.values():
-        assignment = view.assignments.get(device.device)
-        if assignment is None or device.is_revoked:
-            continue
-        for place in assignment.replicas:
+        for place in device.assigned_replicas(view.assignments):
             if place.deployment == name:
                 yield Expected(slot=place.slot, node=device.name, term=place.term)
 
 
 def unplaced_rows(view: FleetView, name: str) -> tuple[UnplacedRow, ...]:
     """Return what the scheduler found no device for in a deployment."""
-    return tuple(_unplaced_row(each) for each in _unschedulable(view.placement, name))
+    return tuple(map(_unplaced_row, _unschedulable(view.placement, name)))
 
 
 def _unschedulable(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:

@@ -78,13 +78,10 @@ class FailoverCandidates:
         return reasons
 
 
-def _slots_on(device: DeviceStatus, inputs: FailoverCheckInput) -> frozenset[Slot]:
+def _slots_on(device: DeviceStatus, inputs: FailoverCheckInput) -> set[Slot]:
     """Return the IDs of the replicas that a device runs or is assigned."""
-    assignment = inputs.assignments.get(device.device)
-    report = device.latest.report if device.latest else None
-    assigned = [each.slot for each in assignment.replicas] if assignment else []
-    running = [each.slot for each in report.replicas] if report else []
-    return frozenset(map(Slot, assigned + running))
+    assigned = {Slot(each.slot) for each in device.assigned_replicas(inputs.assignments)}
+    return assigned | {Slot(each.slot) for each in device.replicas}
 
 
 def _load(held: Iterable[Slot], inputs: FailoverCheckInput) -> Load:

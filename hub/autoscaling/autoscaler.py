@@ -89,8 +89,10 @@ def decide_replica_counts(
         for each in deployment.workloads
         if each.scale and each.resources.cpus
     }
+    if not ranged:
+        return {}
     decisions: dict[str, AutoscalerStatus] = {}
-    for name, replicas in _assigned_replicas(inputs, ranged).items() if ranged else ():
+    for name, replicas in _assigned_replicas(inputs, ranged).items():
         deployment, workload, scale = ranged[name]
         tracker = _tracker_for(before.get(name), workload, scale, replicas)
         highest = replica_counts.count_replicas(each.place.slot for each in replicas).get(name, 0)
@@ -145,8 +147,7 @@ def scaling_events(
 def _assigned_replicas(inputs: AutoscalerInput, names: Iterable[str]) -> dict[str, list[_Replica]]:
     replicas: dict[str, list[_Replica]] = {name: [] for name in sorted(names)}
     for node in inputs.statuses.values():
-        assignment = inputs.assignments.get(node.device)
-        for place in assignment.replicas if assignment and not node.is_revoked else ():
+        for place in node.assigned_replicas(inputs.assignments):
             if (name := f"{place.deployment}/{place.workload}") in replicas:
                 replicas[name].append(_Replica(node, place))
     return replicas

@@ -53,7 +53,9 @@ def image_uses(deployment: Deployment) -> Iterator[ImageUse]:
     for workload in deployment.workloads:
         seeds = {each.archive.image_id for each in workload.seeds.values() if each.archive}
         for position, image in enumerate(workload.images):
-            for platform in image.platforms if image.on_hub else ():
+            if not image.on_hub:
+                continue
+            for platform in image.platforms:
                 if platforms.lacks_image_id(platform):
                     continue
                 yield ImageUse(

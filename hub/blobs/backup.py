@@ -30,8 +30,9 @@ def copy_store(source: Path, target: Path, *, is_mirror: bool) -> None:
             with suppress(FileNotFoundError):  # the running hub has deleted it
                 if not old.exists() or (is_mirror and _version(old) != _version(new)):
                     _copy_file(new, old)
-        for name in set(_list_files(target)).difference(names) if is_mirror else ():
-            (target / name).unlink()
+        if is_mirror:
+            for name in set(_list_files(target)).difference(names):
+                (target / name).unlink()
     except OSError as error:
         advice = "check the folder and its free space, and run the command again"
         raise StoreError(f"cannot copy the images to {target}: {error}; {advice}") from error

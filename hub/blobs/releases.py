@@ -37,9 +37,11 @@ def releases_for_device(state: HubState, device: str, image_id: str) -> list[str
 def upgrade_paths(state: HubState) -> list[tuple[str, str]]:
     """Return the pairs of a new release and one of those that most of its devices run."""
     upgrade = state.ledger.upgrade
+    if upgrade is None or upgrade.action == "abort":
+        return []
     statuses = reported_releases(state).values()
     pairs = []
-    for release in upgrade.releases if upgrade and upgrade.action != "abort" else ():
+    for release in upgrade.releases:
         new = release_id(release)
         kind = (release.system, release.architecture)
         running = Counter(e.release for e in statuses if (e.system, e.architecture) == kind)

@@ -19,6 +19,7 @@ import os
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
 
@@ -35,7 +36,6 @@ FOLDER = "blobs"
 USAGE_FILE = "usage.json"
 DISK_RESERVE_BYTES = GIB
 """The disk space that the store leaves free for the database and the broker."""
-HTTP_INSUFFICIENT_STORAGE = 507
 
 
 class _Owned(Struct, frozen=True, kw_only=True):
@@ -217,7 +217,7 @@ class BlobStore(Struct, frozen=True):
 
 def hub_full_error(problem: str) -> RequestError:
     """Return the error for an upload that does not fit."""
-    return RequestError(HTTP_INSUFFICIENT_STORAGE, "hub-full", problem)
+    return RequestError(HTTPStatus.INSUFFICIENT_STORAGE, "hub-full", problem)
 
 
 def _hex(digest: str) -> str:

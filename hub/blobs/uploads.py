@@ -5,6 +5,7 @@ import os
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from http import HTTPStatus
 from pathlib import Path
 
 from edge import files
@@ -17,8 +18,8 @@ from hub.blobs import pack_files, quota
 from hub.blobs.jobs import StoreIndex, StorePieces
 from hub.blobs.store import BlobStore
 
-HTTP_CONFLICT = 409
-SMALL_BLOB_BYTES, SMALL_BLOB_LEVEL = 16 << 20, 3
+SMALL_BLOB_BYTES = 16 << 20
+SMALL_BLOB_LEVEL = 3
 """A small blob that arrives as a delta is stored at this zstd level: 14 % larger, 4 times faster.
 
 The operator waits for that, and most devices will download only the delta.
@@ -35,7 +36,7 @@ def store_index(store: BlobStore, job: StoreIndex) -> UploadStatus:
         blob = store.find_blob(layer.digest, job.scope)
         if blob is None:
             problem = f"layer {layer.digest} is missing; upload the layers before the index"
-            raise RequestError(HTTP_CONFLICT, "missing-layer", problem)
+            raise RequestError(HTTPStatus.CONFLICT, "missing-layer", problem)
         if blob.size != layer.size:
             raise InvalidPackError(f"layer {layer.digest} has {blob.size} bytes, not {layer.size}")
     compressed = packs.compress(image_index.encode_index(index), packs.STORAGE_LEVEL)

@@ -56,8 +56,8 @@ Each such message costs every device 60 bytes and a tenth of a second, even if t
 affect that device.
 """
 RETRY_DELAY = 1.0  # seconds, after a beacon could not be stored
-REMOTE_CALL_ATTEMPTS, REMOTE_CALL_RETRY_DELAY = 20, 0.25
-"""Attempts to publish a frame of a remote call, and the seconds between them."""
+REMOTE_CALL_ATTEMPTS = 20  # to publish one frame
+REMOTE_CALL_RETRY_DELAY = 0.25  # seconds
 
 LogFunction = Callable[[str], None]
 

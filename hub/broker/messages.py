@@ -117,7 +117,7 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
         return tuple(RetainedMessage(topic=topic, rank=PUBLISH_ORDER_FIRST) for topic in cleared)
-    report = status.latest.report if status.latest else None
+    report = status.report
     held = reported_documents(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
     streams = _needed_streams(status.device, sorted(assigned), report)
@@ -222,7 +222,7 @@ def _secrets(
         return document.stream.split("/")[1] not in assigned, document.stream
 
     current = current_secrets(cache, status.device)
-    held = reported_documents(status.latest.report if status.latest else None)
+    held = reported_documents(status.report)
     released = (document for document in current if document.stream not in withheld)
     missing = missing_documents(sorted(released, key=order), held)
     return RetainedMessage(

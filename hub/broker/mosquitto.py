@@ -35,7 +35,8 @@ from edge.units import MIB
 from hub.broker import child_process, mosquitto_config
 from hub.broker.mosquitto_config import CONFIG_FILE, DATABASE_FILE, STATE_FOLDER, BrokerSettings
 
-PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
+PROGRAM = "mosquitto"
+ACCOUNT = "mosquitto"  # as in Debian's package
 PID_FILE = "pid"
 READY_LOG_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
 RELOADED_LOG_LINE = "Reloading config."

@@ -31,7 +31,8 @@ KEY_FILE = "server.key"
 CRL_FILE = "crl.pem"
 ACL_FILE = "acl"
 CONFIG_FILE = "mosquitto.conf"
-STATE_FOLDER, DATABASE_FILE = "state", "mosquitto.db"  # the only folder the broker writes to
+STATE_FOLDER = "state"  # the only folder the broker writes to
+DATABASE_FILE = "mosquitto.db"
 
 TEMPLATE = """\
 # Written by edge-hub whenever it starts the broker; edits are lost.

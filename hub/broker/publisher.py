@@ -128,7 +128,9 @@ class Publisher:
 
     def _must_reply(self, fleet: FleetName, sent: Iterable[RetainedTopicUpdate]) -> Iterator[str]:
         """Yield the devices that should answer these messages with a status report."""
-        for action in () if self._is_builtin else sent:
+        if self._is_builtin:
+            return
+        for action in sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
             is_publish = isinstance(action, PublishRetained)
             if leaf == "wanted" or (leaf in TOPICS_EXPECTING_REPLY and is_publish):

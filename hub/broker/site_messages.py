@@ -59,7 +59,7 @@ def failover_plan_message(
     is_named = plan and any(each.device == status.device for each in plan.members)
     if plan is None or signed_plan is None or not is_named:
         return RetainedMessage(topic=topic, rank=messages.PUBLISH_ORDER_PLAN)
-    held = messages.reported_documents(status.latest.report if status.latest else None)
+    held = messages.reported_documents(status.report)
     listed = held.get(plan.stream)
     has_digests = source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
     is_current = listed is not None and listed.digest == signed_plan.digest and bool(has_digests)

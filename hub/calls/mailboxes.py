@@ -8,6 +8,7 @@ flow control never fills one.
 import asyncio
 from collections import deque
 from dataclasses import dataclass, field
+from http import HTTPStatus
 
 from edge.errors import RequestError
 from edge.remote import frames
@@ -24,8 +25,6 @@ REMOTE_CALL_IDLE_TIMEOUT = 90.0
 RECONNECT_GRACE_SECONDS = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
 OUTGOING_QUEUE_MAX = 64
-HTTP_NOT_FOUND = 404
-HTTP_UNAVAILABLE = 503
 
 
 @dataclass(slots=True, kw_only=True)
@@ -64,7 +63,7 @@ class ReplyBuffers:
                 self.close_buffer(call_id)
         if len(self.boxes) >= REMOTE_CALLS_MAX:
             problem = f"{REMOTE_CALLS_MAX} remote calls are already open; try again later"
-            raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
+            raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem)
         self.boxes.setdefault(call, ReplyBuffer(node=node, opened_at=now, fetched_at=now))
 
     def close_buffer(self, call: bytes) -> None:
@@ -87,7 +86,7 @@ class ReplyBuffers:
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             problem = "the call has ended, or the device or the hub has reconnected; try again"
-            raise RequestError(HTTP_NOT_FOUND, "no-call", problem)
+            raise RequestError(HTTPStatus.NOT_FOUND, "no-call", problem)
         return mailbox
 
     def put(self, node: str, payload: bytes) -> bool:

@@ -6,6 +6,7 @@ so the hub keeps no viewer sessions, and revoking a link ends every screen that 
 
 import html
 from collections.abc import Callable
+from http import HTTPStatus
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -27,9 +28,9 @@ from hub.keys.links import ShareLink
 GUEST_COOKIE_NAME = "__Host-tutti"
 """The cookie that holds a share link's secret. ``__Host-`` limits it to this host and HTTPS."""
 ERROR_PAGE_TITLES = {
-    requests.HTTP_UNAUTHORISED: "A dashboard link is required",
-    requests.HTTP_FORBIDDEN: "Access denied",
-    requests.HTTP_TOO_MANY_REQUESTS: "Too many attempts",
+    HTTPStatus.UNAUTHORIZED: "A dashboard link is required",
+    HTTPStatus.FORBIDDEN: "Access denied",
+    HTTPStatus.TOO_MANY_REQUESTS: "Too many attempts",
 }
 NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
 
@@ -79,7 +80,7 @@ class SharedDashboardApp:
             if not links.share_link_allows_path(link, request.scope["path"]):
                 home = links.share_link_home_path(link)
                 problem = f"this dashboard link only gives access to {home}"
-                raise RequestError(requests.HTTP_FORBIDDEN, "not-shown", problem)
+                raise RequestError(HTTPStatus.FORBIDDEN, "not-shown", problem)
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 
@@ -92,11 +93,11 @@ class SharedDashboardApp:
             return link
         if not self._rate_limits.take(requests.client_rate_limit_key(request), self._monotonic()):
             problem = "too many invalid dashboard links were tried; wait a moment"
-            raise RequestError(requests.HTTP_TOO_MANY_REQUESTS, "too-many", problem)
+            raise RequestError(HTTPStatus.TOO_MANY_REQUESTS, "too-many", problem)
         reason = (
             "the link is expired, revoked or invalid" if secret else "no dashboard link was given"
         )
-        raise RequestError(requests.HTTP_UNAUTHORISED, "no-link", f"{reason}; {NEW_LINK_HINT}")
+        raise RequestError(HTTPStatus.UNAUTHORIZED, "no-link", f"{reason}; {NEW_LINK_HINT}")
 
     def _find(self, secret: str) -> ShareLink | None:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
@@ -106,7 +107,7 @@ class SharedDashboardApp:
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
-    status = requests.HTTP_BAD_REQUEST
+    status = HTTPStatus.BAD_REQUEST
     if isinstance(error, RequestError):
         status = error.status
     elif isinstance(error, HTTPException):
@@ -117,7 +118,7 @@ async def _refused(_request: Request, error: Exception) -> Response:
 
 async def _failed(_request: Request, error: Exception) -> Response:
     problem = f"Internal error ({type(error).__name__}); see the hub's log. Devices keep running."
-    return _page(requests.HTTP_INTERNAL_ERROR, "Something went wrong", problem)
+    return _page(HTTPStatus.INTERNAL_SERVER_ERROR, "Something went wrong", problem)
 
 
 def _page(status: int, title: str, problem: str) -> Response:

@@ -124,6 +124,7 @@ class LiveUpdates:
                 return
             begins_at = max(view.rendered_at + RENDER_INTERVAL_MIN, self._free_at)
             await asyncio.sleep(max(begins_at - clock(), 0.0))
-            view.changed, view.rendered_at = self._poll.changes.next_change_event(), clock()
+            view.changed = self._poll.changes.next_change_event()
+            view.rendered_at = clock()
             view.update(await self._render(path, query))
             self._free_at = clock() + (clock() - view.rendered_at) * PAUSE_TO_RENDER_TIME_RATIO

@@ -11,6 +11,7 @@ import math
 import mimetypes
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
@@ -22,7 +23,6 @@ from edge.errors import RequestError
 from edge.web import pages as web
 from hub.api import polling, requests
 from hub.api.polling import LongPoller
-from hub.api.requests import HTTP_BAD_REQUEST, HTTP_FORBIDDEN, HTTP_OK, HTTP_UNAVAILABLE
 from hub.api.routes import Endpoint
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
@@ -64,7 +64,8 @@ class SnapshotCache(Generic[SnapshotT]):
         clock = asyncio.get_running_loop().time
         async with self._lock:
             if self._snapshot is None or self._is_due(clock()):
-                self._changed, self._made_at = self._changes.next_change_event(), clock()
+                self._changed = self._changes.next_change_event()
+                self._made_at = clock()
                 self._snapshot = await self._take_snapshot()
                 pause = (clock() - self._made_at) * polling.PAUSE_TO_RENDER_TIME_RATIO
                 self._next_at = clock() + min(pause, polling.SLEEP_MAX_SECONDS)
@@ -132,9 +133,9 @@ class Dashboard:
         path = path.removeprefix(web.LIVE_PREFIX)
         if self._live.is_full:
             problem = "too many dashboard tabs are open; close some"
-            raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
+            raise RequestError(HTTPStatus.SERVICE_UNAVAILABLE, "busy", problem)
         page = await self._cached_page(path, query)
-        if page is None or page.status != HTTP_OK:
+        if page is None or page.status != HTTPStatus.OK:
             raise _not_found(path)
         events = self._live.subscribe(path, query, request.state.is_authorised)
         headers = PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
@@ -147,7 +148,7 @@ class Dashboard:
             raise _not_found(request.scope["path"])
         headers = {**web.SECURITY_HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
         if request.headers.get("if-none-match") == static.tag:
-            return Response(status_code=requests.HTTP_NOT_MODIFIED, headers=headers)
+            return Response(status_code=HTTPStatus.NOT_MODIFIED, headers=headers)
         return Response(static.body, media_type=static.media_type, headers=headers)
 
     async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
@@ -162,7 +163,7 @@ class Dashboard:
 
     async def _parts(self, path: str, query: str) -> HtmlByElementId:
         page = await self._cached_page(path, query)
-        return page.parts if page and page.status == HTTP_OK else {}
+        return page.parts if page and page.status == HTTPStatus.OK else {}
 
 
 def _path_and_query(request: Request) -> tuple[str, str]:
@@ -172,12 +173,12 @@ def _path_and_query(request: Request) -> tuple[str, str]:
     query = request.scope["query_string"].decode("latin-1")
     if web.is_cross_site(request.headers):
         problem = "cross-site request refused; open the address directly"
-        raise RequestError(HTTP_FORBIDDEN, "other-site", problem)
+        raise RequestError(HTTPStatus.FORBIDDEN, "other-site", problem)
     if not web.is_dashboard_path(path):
         raise _not_found(path)
     if len(query) > QUERY_MAX_CHARS:
         problem = f"the URL's query string has more than {QUERY_MAX_CHARS} characters"
-        raise RequestError(HTTP_BAD_REQUEST, "too-large", problem)
+        raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
     return path, query
 
 

@@ -17,8 +17,16 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import legacy_status
-from edge.documents import Member, Report, Scheduling, schemas
-from edge.model import DeviceProblem, Facts, Neighbour, VolumeStatus
+from edge.documents import Assignment, Member, Report, Scheduling, schemas
+from edge.model import (
+    DeviceProblem,
+    Facts,
+    Held,
+    Neighbour,
+    ReplicaPlace,
+    ReplicaStatus,
+    VolumeStatus,
+)
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
@@ -121,10 +129,32 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         return "not ready" if self.not_ready_reason else "ready"
 
     @property
+    def report(self) -> Report | None:
+        return self.latest.report if self.latest else None
+
+    @property
+    def facts(self) -> Facts | None:
+        return self.latest.facts if self.latest else None
+
+    @property
+    def replicas(self) -> tuple[ReplicaStatus, ...]:
+        """Return the replicas in the device's last report."""
+        return self.latest.report.replicas if self.latest else ()
+
+    @property
+    def held(self) -> tuple[Held, ...]:
+        """Return the document versions in the device's last report."""
+        return self.latest.report.held if self.latest else ()
+
+    def assigned_replicas(self, assignments: Mapping[str, Assignment]) -> tuple[ReplicaPlace, ...]:
+        """Return the replicas that the device should run; none if it is revoked."""
+        assignment = assignments.get(self.device)
+        return assignment.replicas if assignment and not self.is_revoked else ()
+
+    @property
     def not_ready_reason(self) -> str:
         """Return why the device cannot run containers, or "" if it can."""
-        facts = self.latest.facts if self.latest else None
-        return facts.trouble if facts else ""
+        return self.facts.trouble if self.facts else ""
 
     @property
     def problems(self) -> tuple[DeviceProblem, ...]:
@@ -144,7 +174,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def data(self) -> tuple[DataStatus, ...] | None:
         """Return the replicated and moving volumes; None if the device cannot move any."""
-        report = self.latest.report if self.latest else None
+        report = self.report
         return report.data if report and _REPLICATION_CAPABILITY in report.schemas else None
 
     @property
@@ -273,7 +303,6 @@ def to_scheduler_node(
     lapsed: LapsedRevisions | None = None,
 ) -> NodeView:
     """Convert a device's status into the scheduler's input."""
-    report = status.latest.report if status.latest else None
     base = NodeView(
         name=status.name,
         site=status.site,
@@ -282,13 +311,13 @@ def to_scheduler_node(
         ready=status.is_approved,
         reporting=status.is_reporting,
         sealed=secrets,
-        unverifiable=unverifiable_deployments(report, lapsed or {}),
+        unverifiable=unverifiable_deployments(status.report, lapsed or {}),
         schema=status.schema,
         volumes=status.volumes,
         data=status.data,
         former_slots=tuple(former_slots),
     )
-    facts = status.latest.facts if status.latest else None
+    facts = status.facts
     if facts is None:
         return base
     return msgspec.structs.replace(

@@ -9,6 +9,7 @@ from edge import conditions, replicated_data
 from edge.api.nodes import ReplicaRow
 from edge.conditions import Promotion
 from edge.documents import Deployment
+from edge.model import CONDITION_VALUE_MAX
 from edge.names import NodeName, Slot
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.replicated import Holder, Recovery
@@ -87,10 +88,11 @@ def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
         words = re.split(r"([^\w-]+)", text)
         return "".join(ledger.members[e].member.name if e in ledger.members else e for e in words)
 
-    renamed = (
-        replace(condition, values={key: rename(text) for key, text in condition.values.items()})
-        for condition in row.conditions
-    )
+    renamed = []
+    for condition in row.conditions:
+        # A name can be longer than an ID, and clients reject a list with an oversized value.
+        values = {key: rename(text)[:CONDITION_VALUE_MAX] for key, text in condition.values.items()}
+        renamed.append(replace(condition, values=values))
     return replace(row, reason=rename(row.reason), conditions=tuple(renamed))
 
 

@@ -22,8 +22,10 @@ from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.keys import readers
 from hub.keys.enrolment import IssuedCertificate
 
-SIGNERS_META_KEY, REVOKED_META_KEY = "viewer-signers", "revoked-viewers"
-"""Database keys for who requested read-only MQTT certificates, and which are revoked."""
+SIGNERS_META_KEY = "viewer-signers"
+"""Database key for who requested each read-only MQTT certificate."""
+REVOKED_META_KEY = "revoked-viewers"
+"""Database key for the revoked ones."""
 
 CertificatesBySubject = Mapping[str, Sequence[IssuedCertificate]]
 

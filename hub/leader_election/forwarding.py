@@ -50,8 +50,9 @@ class LeaderProxy:
             leader = roles.find_leader(self._heartbeat.hubs)
             before = self._leader
             self._leader = leader.address if leader else ""
-            for stream in tuple(self._open) if before != self._leader else ():
-                stream.transport.abort()
+            if before != self._leader:
+                for stream in tuple(self._open):
+                    stream.transport.abort()
 
     async def forward(self, accepted: socket.socket, address: str) -> None:
         """Forward one client connection until it closes."""

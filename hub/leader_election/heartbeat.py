@@ -67,7 +67,8 @@ class HubHeartbeat:
             now = time.monotonic()
             if self.is_eligible and not self.has_lock:
                 if leader is None and self._server.try_acquire_leader_lock():
-                    self.has_lock, hubs = True, self._server.hub_sessions()
+                    hubs = self._server.hub_sessions()
+                    self.has_lock = True
                 elif watchdog.is_hung(leader, now) and leader:
                     self._server.terminate_session(leader)
             if now - self._loop_alive_at > LOOP_HANG_TIMEOUT:

@@ -288,16 +288,20 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     and the new workload would then write to the same volume. A replicated volume is the same on
     every device.
     """
+    if not desired.previous:
+        return places
     removed = {
         slot: old[1]
-        for slot in (places if desired.previous else ())
+        for slot in places
         if (old := moves.find_replica_spec(desired.previous, slot))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
+    if not removed:
+        return places
     added = {
         slot: new
-        for slot in (places if removed else ())
+        for slot in places
         if (new := moves.find_replica_spec(desired.deployments, slot))
         and new[1].run is None
         and _is_absent(new[1], desired.previous.get(new[0].name))
@@ -320,7 +324,7 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
         if (places[slot], deployment_of(slot), source) in written
         or (parts_of(slot)[2], deployment_of(slot), source) in shared
     }
-    return {s: n for s, n in places.items() if s not in renamed} if renamed else places
+    return {s: n for s, n in places.items() if s not in renamed}
 
 
 def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:

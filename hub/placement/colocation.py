@@ -68,8 +68,10 @@ def include_colocated_in_failover(
 def _groups(deployments: Mapping[str, Deployment], slots: Iterable[Slot]) -> Iterator[list[Slot]]:
     """Yield the replica IDs of each group that must run on the same device."""
     names = {name for name, each in deployments.items() if each.together}
+    if not names:
+        return
     groups: dict[tuple[str, str], list[Slot]] = {}
-    for slot in slots if names else ():
+    for slot in slots:
         if (owner := deployment_of(slot)) in names:
             groups.setdefault((owner, colocation.colocation_group_key(slot)), []).append(slot)
     yield from groups.values()

@@ -97,9 +97,8 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
     for other in inputs.statuses.values():
         if other.site != holder.site or other.device == holder.device:
             continue
-        held = other.latest.report.held if other.latest else ()
         is_online = other.is_reporting and not other.is_revoked
-        if is_online and any(document.stream == stream for document in held):
+        if is_online and any(document.stream == stream for document in other.held):
             yield other
 
 

@@ -59,8 +59,7 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> boo
 
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
     """Return whether a device reports a replica in any state other than waiting."""
-    replicas = status.latest.report.replicas if status.latest else ()
-    return any(each.slot == slot and each.state != "waiting" for each in replicas)
+    return any(each.slot == slot and each.state != "waiting" for each in status.replicas)
 
 
 def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
@@ -78,6 +77,5 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
 
 def device_has_document(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports having this document, or a newer version of it."""
-    held = status.latest.report.held if status.latest else ()
-    versions = (each.version for each in held if each.stream == document.stream)
+    versions = (each.version for each in status.held if each.stream == document.stream)
     return any(version >= document.counter[-1] for version in versions)

@@ -63,9 +63,11 @@ class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
 def find_replica_spec(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:
     """Return a replica's deployment and workload, or None if the replica was removed."""
     deployment = deployments.get(deployment_of(slot))
-    for workload in deployment.workloads if deployment else ():
+    if deployment is None:
+        return None
+    for workload in deployment.workloads:
         if slot_kinds.workload_has_replica(workload, slot):
-            return (deployment, workload) if deployment else None
+            return deployment, workload
     return None
 
 

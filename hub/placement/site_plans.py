@@ -182,7 +182,7 @@ def _gateway_input(
     """Return the devices and workloads of each site."""
     by_site: dict[str, set[gateways.WorkloadKey]] = {}
     for status in inputs.statuses.values():
-        for place in _places(inputs, status):
+        for place in status.assigned_replicas(inputs.assignments):
             by_site.setdefault(status.site, set()).add((place.deployment, place.workload))
     running = {site: frozenset(workloads) for site, workloads in by_site.items()}
     return gateways.GatewayInput(
@@ -202,7 +202,7 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
     """
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
     for name, status in inputs.statuses.items():
-        for place in _places(inputs, status):
+        for place in status.assigned_replicas(inputs.assignments):
             best = holders.get(place.slot)
             if best is None or (place.term, name) > best[:2]:
                 holders[place.slot] = (place.term, name, place)
@@ -220,11 +220,6 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
         )
         sites.setdefault(holder.site, []).append(_Movable(slot=entry, workload=spec[1]))
     return sites
-
-
-def _places(inputs: FailoverPlanInput, status: DeviceStatus) -> tuple[ReplicaPlace, ...]:
-    assignment = inputs.assignments.get(status.device)
-    return () if status.is_revoked or assignment is None else assignment.replicas
 
 
 def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
@@ -373,7 +368,7 @@ def _member(
 
 def _fixed(inputs: FailoverPlanInput, status: DeviceStatus) -> Iterator[Workload]:
     """Yield the workloads on a device that never fail over, once per replica."""
-    for place in _places(inputs, status):
+    for place in status.assigned_replicas(inputs.assignments):
         spec = _spec_for(inputs, place)
         if spec is not None and not moves.can_fail_over(spec[1], place.slot):
             yield spec[1]

@@ -13,7 +13,7 @@ from edge import decoding, files
 from edge.errors import StoreError
 from hub.broker.hub_client import HubMqttClient
 from hub.keys.identity import CA_CERT_FILE
-from hub.settings import LOOPBACK, WILDCARD_HOSTS, Settings
+from hub.settings import Settings
 
 RUNTIME_FOLDER = "/run/tutti-hub"
 POLL_INTERVAL = 2.0
@@ -45,7 +45,7 @@ def read_health(config: Settings) -> HubHealth | None:
     api = config.api_address
     context = ssl.create_default_context(cafile=config.state / CA_CERT_FILE)
     context.check_hostname = False
-    host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
+    host = api.local_host
     connection = http.client.HTTPSConnection(host, api.port, timeout=10, context=context)
     with suppress(OSError, http.client.HTTPException, *decoding.DECODE_ERRORS), closing(connection):
         connection.request("GET", "/v1/hub")

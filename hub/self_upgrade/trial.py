@@ -30,8 +30,10 @@ START = HUB_STORE.trial.with_name("start")
 BACKUP_FILE = "before-upgrade.backup"
 HUB_UNIT = "edge-hub.service"
 COMMITTED = "upgrade committed"
-DEADLINE, HEALTHY_FOR = 300.0, 20.0
-"""Seconds for the migration and the devices' return, and for which the hub must then stay well."""
+DEADLINE = 300.0
+"""Seconds for the migration and the devices' return."""
+HEALTHY_FOR = 20.0
+"""Seconds for which the hub must then stay healthy."""
 systemctl: Callable[..., str] = partial(system.run_command, "systemctl")
 
 

@@ -132,9 +132,10 @@ def chown_to_folder_owner(folder: Path, *, with_blobs: bool = False) -> None:
     owner = folder.stat()
     for path in folder.iterdir():
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
-    for _, folders, names, parent in os.fwalk(folder / "blobs") if with_blobs else ():
-        for name in (*folders, *names):
-            os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
+    if with_blobs:
+        for _, folders, names, parent in os.fwalk(folder / "blobs"):
+            for name in (*folders, *names):
+                os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
 
 
 def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...]:

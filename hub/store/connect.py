@@ -17,10 +17,13 @@ if TYPE_CHECKING:
 
 SQLITE_FILE = "hub.db"
 PGPASS_FILE = "pgpass"
-OWNER_META_KEY, DB_STATUS_META_KEY = "hub", "standing"
-"""Database metadata keys for the owning hub's public key, and for whether the data is in use."""
-DB_IN_USE, DB_UNUSED_COPY, DB_MOVED_AWAY = "", "copy", "left"
-"""A database's status: in use, a copy that no hub has used yet, or replaced by another one."""
+OWNER_META_KEY = "hub"
+"""Database metadata key for the owning hub's public key."""
+DB_STATUS_META_KEY = "standing"
+"""Database metadata key for one of the following statuses."""
+DB_IN_USE = ""
+DB_UNUSED_COPY = "copy"  # no hub has used it yet
+DB_MOVED_AWAY = "left"  # another database has replaced it
 
 
 def open_database(settings: Settings, *, writes: bool = True) -> Database:

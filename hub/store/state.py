@@ -45,10 +45,10 @@ from hub.upgrades import inputs as upgrade_inputs
 from hub.upgrades import planner
 from hub.upgrades.models import UpgradePlan
 
-FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY = "fleet", "anchor"
-"""Database metadata keys for the fleet's name and the fingerprint of its root key."""
-LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY = "term", "leads-since"
-"""Database metadata keys for the leader hub's election term and the time of its election."""
+FLEET_NAME_META_KEY = "fleet"
+TRUST_ANCHOR_META_KEY = "anchor"  # the fingerprint of the fleet's root key
+LEADER_TERM_META_KEY = "term"  # the leader hub's election term
+LEADER_SINCE_META_KEY = "leads-since"  # the time of its election
 LEADER_TERM_MAX = VERSION_JUMP_MAX
 """The cap on the leader election term, because a newly enrolled device rejects higher values.
 
@@ -291,7 +291,8 @@ class HubState(Struct, kw_only=True):
         if isinstance(document, Assignment | Plan | Beacon):
             term = min(document.term, LEADER_TERM_MAX)
             if term > self.term:
-                self.term, self.stale_terms = term, self.stale_terms | {self.term}
+                self.stale_terms = self.stale_terms | {self.term}
+                self.term = term
         if isinstance(document, Assignment):
             self.assignments[document.device] = document
         if isinstance(document, Control) and document.action == "abort":

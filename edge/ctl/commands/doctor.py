@@ -22,7 +22,7 @@ from edge.ctl.rollout import move_checks, rebalancing
 from edge.ctl.secrets import registry_logins
 from edge.errors import EdgeError
 from edge.health import FleetRows
-from edge.text_utils import pluralise
+from edge.text_utils import pluralise, quoted_command
 
 
 @click.command()
@@ -41,7 +41,7 @@ def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding
     try:
         fleet = open_fleet(opts.context)
     except EdgeError as error:
-        advice = diagnostics.extract_suggested_command(str(error), "edgectl context list")
+        advice = quoted_command(str(error)) or "edgectl context list"
         return (findings.problem_finding("context", str(error), advice),)
     context_ok = findings.passed_finding("context", f"{fleet.name}, fleet {fleet.context.fleet}")
     with fleet:

@@ -30,8 +30,9 @@ BASE_GROUPS = {
 }
 ID_COLUMN = 2
 PRIMARY_GROUP_COLUMN = 3
-UID_FIELD, GID_FIELD, CHECKSUM_FIELD = slice(108, 116), slice(116, 124), slice(148, 156)
-"""Fields of a tar header."""
+UID_FIELD = slice(108, 116)  # in a tar header
+GID_FIELD = slice(116, 124)
+CHECKSUM_FIELD = slice(148, 156)
 
 
 def assign_ids(table: str, base: Mapping[str, int]) -> dict[int, int]:

@@ -155,11 +155,12 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
     link = root / "usr" / "bin" / package.program
     link.symlink_to(f"../lib/{package.name}/bin/{package.program}")
     units = SOURCE_ROOT / package.source / "systemd"
-    for unit in units.rglob("*") if package.units else ():
-        if unit.is_file():
-            path = root / steps.PACKAGED_SYSTEMD_UNIT_DIR[1:] / unit.relative_to(units)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(steps.rewrite_unit_for_venv(unit.read_text(), package.venv))
+    if package.units:
+        for unit in units.rglob("*"):
+            if unit.is_file():
+                path = root / steps.PACKAGED_SYSTEMD_UNIT_DIR[1:] / unit.relative_to(units)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_text(steps.rewrite_unit_for_venv(unit.read_text(), package.venv))
     if package is NODE_PACKAGE:
         hook = steps.FileSpec(
             path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}",

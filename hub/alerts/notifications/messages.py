@@ -58,7 +58,8 @@ def build_email(notification: Notification, fleet: str, receiver: Email) -> Emai
     is_over = notification.began_or_ended == "ended"
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
     message["Subject"] = to_single_line(subject, EMAIL_SUBJECT_MAX_CHARS)
-    message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
+    message["From"] = receiver.sender
+    message["To"] = ", ".join(receiver.to)
     message["Date"] = format_datetime(_utc(notification.at))
     message["Message-ID"] = f"<{row.id}.{fleet}.{notification.name}@tutti>"
     message["Auto-Submitted"] = "auto-generated"

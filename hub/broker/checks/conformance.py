@@ -33,7 +33,9 @@ ANONYMOUS_TEST_CLIENT = NodeName(f"{BROKER_TEST_CN_PREFIX}c")
 """The name of the test client that connects without a certificate."""
 TEST_CLIENTS = (TEST_CLIENT_A, TEST_CLIENT_B, ANONYMOUS_TEST_CLIENT)
 LARGE_MESSAGE_BYTES = 1023 * KIB  # with its topic, the largest packet that devices accept
-MIN_TEST_MESSAGES, MAX_RETAINED_TEST_MESSAGES, MAX_QUEUED_TEST_MESSAGES = 50, 1200, 6000
+MIN_TEST_MESSAGES = 50
+MAX_RETAINED_TEST_MESSAGES = 1200
+MAX_QUEUED_TEST_MESSAGES = 6000
 """Bounds on the number of test messages. A check sends two messages per device in the fleet.
 
 The maximums are just above the usual limits of MQTT brokers.

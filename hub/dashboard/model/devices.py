@@ -8,7 +8,6 @@ from msgspec import Struct, structs
 
 from edge.api.nodes import ReplicaRow
 from edge.api.upgrades import UpgradeDeviceRow
-from edge.documents import schemas
 from edge.names import NodeName
 from edge.text_utils import join_truncated, pluralise
 from hub.api import rows
@@ -163,7 +162,6 @@ def _summarise(
     device = view.statuses[name]
     alarm = view.alarms.get(device.device, "")
     badge = "warning" if alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
-    entries = device.latest.report.schemas if device.latest else ()
     # A failed run says nothing about the device's services.
     is_down = any(
         e.badge == "down" and not (e.row.job and e.row.state == "failed") for e in assigned
@@ -178,13 +176,12 @@ def _summarise(
         labels=device.labels,
         replicas=tuple(assigned),
         moved=tuple(_moved(device, replicas)) if state == "dead" else (),
-        version=schemas.reported_edge_node_version(entries),
+        version=device.agent_version,
     )
 
 
 def _moved(device: DeviceStatus, by_id: Mapping[str, ReplicaSummary]) -> Iterator[ReplicaSummary]:
-    report = device.latest.report if device.latest else None
-    for status in report.replicas if report else ():
+    for status in device.replicas:
         current = by_id.get(status.slot)
         if current is not None and current.row.node not in {"", device.name}:
             yield current

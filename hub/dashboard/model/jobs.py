@@ -68,7 +68,9 @@ def summarise_jobs(
         for each in document.workloads
         if each.run
     }
-    for each in replicas if places else ():
+    if not places:
+        return ()
+    for each in replicas:
         if each.workload in places:
             places[each.workload].append(_on_device(each))
     return tuple(job for _, each in sorted(deployments.items()) for job in _summaries(each, places))

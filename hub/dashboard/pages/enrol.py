@@ -82,8 +82,8 @@ def _pending_device(
 ) -> PendingDevice:
     view = snapshot.rollouts.fleet
     device = view.statuses[NodeName(name)]
-    report = device.latest.report if device.latest else None
-    facts = device.latest.facts if device.latest else None
+    report = device.report
+    facts = device.facts
     member = view.ledger.members[device.device].member
     issued = [each.issued_at for each in view.issued.get(name, ())]
     details = [

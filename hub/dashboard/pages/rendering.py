@@ -7,15 +7,13 @@ live("name") %}``: a single element whose ``id`` is that name.
 
 from collections.abc import Callable, Mapping
 from functools import cache
+from http import HTTPStatus
 from typing import Any
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from msgspec import Struct, field
 
 from edge.text_utils import replace_unprintable
-
-HTTP_OK = 200
-HTTP_NOT_FOUND = 404
 
 
 class RenderedPage(Struct, frozen=True, kw_only=True):
@@ -24,10 +22,10 @@ class RenderedPage(Struct, frozen=True, kw_only=True):
     page: str
     parts: Mapping[str, str] = field(default_factory=dict)
     """Element ID → that element's HTML."""
-    status: int = HTTP_OK
+    status: int = HTTPStatus.OK
 
 
-def render(template: str, values: Mapping[str, Any], status: int = HTTP_OK) -> RenderedPage:
+def render(template: str, values: Mapping[str, Any], status: int = HTTPStatus.OK) -> RenderedPage:
     """Return a template filled with values."""
     parts: dict[str, str] = {}
 

@@ -155,8 +155,7 @@ def _outlook(
 
 def _movable_slots(device: DeviceStatus, inputs: FailoverCheckInput) -> list[Slot]:
     """Return the IDs of the replicas that would fail over if this device went down."""
-    assignment = inputs.assignments.get(device.device)
-    slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
+    slots = [Slot(each.slot) for each in device.assigned_replicas(inputs.assignments)]
     specs = ((slot, moves.find_replica_spec(inputs.deployments, slot)) for slot in slots)
     return [slot for slot, owner in specs if owner and moves.can_fail_over(owner[1], slot)]
 

@@ -274,7 +274,7 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
         clock = TimeFormatter(now=snapshot.taken_at, zone=snapshot.extras.zone)
         yield AttentionItem(
             badge="inactive",
-            title=f"{site} is under maintenance until {clock.exact_time(until)[:-3]}",
+            title=f"{site} is under maintenance until {clock.minute_time(until)}",
             href="",
             text="The site's alerts are silenced. To end maintenance early:",
             advice=f"`edgectl maintenance {site} --end`",

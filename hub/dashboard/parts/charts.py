@@ -17,7 +17,8 @@ MEMORY_METRIC = "mem_used_bytes"
 TEMPERATURE_METRIC = "temp_c"
 RX_BYTES_METRIC = "net_rx_bytes"
 TX_BYTES_METRIC = "net_tx_bytes"
-LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS = 900.0, 3
+LINE_BREAK_SECONDS = 900.0
+LINE_BREAK_INTERVALS = 3
 """A chart shows a gap where samples are over 900 s and over 3 median intervals apart."""
 PERCENT_AXIS_MAX = 100.0
 CELSIUS_AXIS_MAX = 100.0

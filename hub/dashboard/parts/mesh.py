@@ -17,10 +17,12 @@ DIAGRAM_DEVICES_MAX = 12
 """The most devices that a diagram can show legibly."""
 CENTRE = (210.0, 168.0)
 RADIUS = 112.0
-LABEL_OFFSET_BESIDE, LABEL_OFFSET_ABOVE, LABEL_OFFSET_BELOW = 15.0, 20.0, 27.0
-"""Pixels between a device's dot and its label."""
-ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
-"""A failover arrow's curvature, distance from the device dots, and head size, in pixels."""
+LABEL_OFFSET_BESIDE = 15.0  # pixels between a device's dot and its label
+LABEL_OFFSET_ABOVE = 20.0
+LABEL_OFFSET_BELOW = 27.0
+ARROW_BEND = 26.0  # a failover arrow's curvature, in pixels
+ARROW_MARGIN = 14.0  # pixels from the device dots
+ARROW_HEAD = (9.0, 4.0)  # pixels
 ARROW_LABEL_MAX = 11
 """The characters that fit between an arrow and the edge of the diagram."""
 REACHABLE_LINK_STATES = frozenset({"yes", "through others"})

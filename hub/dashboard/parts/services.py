@@ -37,6 +37,8 @@ def list_site_tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTu
     """Return a site's tunnels to other sites, and whether each carries traffic."""
     ledger = snapshot.rollouts.fleet.ledger
     plan = ledger.plans.get(site)
+    if plan is None:
+        return ()
     return tuple(
         SiteTunnel(
             site=gateway.site,
@@ -48,7 +50,7 @@ def list_site_tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTu
             badge="ok" if gateway.port in snapshot.active_relay_ports else "down",
             state="connected" if gateway.port in snapshot.active_relay_ports else "no traffic",
         )
-        for gateway in (plan.doors if plan else ())
+        for gateway in plan.doors
     )
 
 

@@ -18,8 +18,9 @@ from hub.dashboard.parts.recoveries import format_seconds
 SECONDS_AFTER_FAILURE_MIN = 10.0
 LEAD_FRACTION = 0.2
 """The time shown before the failure, relative to that after it, so that replica names fit."""
-LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
-"""Heights in pixels: one replica's line, its bar, and the padding above a device's first bar."""
+LANE_HEIGHT = 24  # pixels for one replica's line
+BAR_HEIGHT = 18
+TRACK_PADDING = 7  # pixels above a device's first bar
 LABEL_WIDTH = 20.0
 """Percentage of the timeline's width that a downtime bar needs to show its label."""
 MOVED_REPLICAS_SHOWN_MAX = 4

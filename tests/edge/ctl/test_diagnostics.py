@@ -11,6 +11,7 @@ from edge.ctl import diagnostics
 from edge.health import FleetRows
 from edge.model import MIB
 from edge.services import site_dns
+from edge.text_utils import quoted_command
 from hub.alerts.models import Alert
 from tests.support import builders as a
 from tests.support.health import LOCAL
@@ -231,10 +232,7 @@ def test_ignores_messages_from_a_revoked_device():
 
 def test_extracts_the_quoted_command_as_advice():
     text = "there is no context yet; begin with `edgectl fleet init NAME`"
-    assert (
-        diagnostics.extract_suggested_command(text, "edgectl context list")
-        == "edgectl fleet init NAME"
-    )
+    assert quoted_command(text) == "edgectl fleet init NAME"
 
 
 def test_reports_an_unscheduled_replica_without_a_device():
@@ -246,6 +244,11 @@ def test_reports_an_unscheduled_replica_without_a_device():
 def test_uses_the_command_in_a_replicas_conditions_as_advice():
     advice = conditions.advise("edgectl registry login quay.io")
     (result,) = issues(replicas=(replica(conditions=(advice,)),))
+    assert result.advice == "edgectl registry login quay.io"
+
+
+def test_uses_the_command_that_a_replicas_error_quotes_as_advice():
+    (result,) = issues(replicas=(replica(reason="denied; run `edgectl registry login quay.io`"),))
     assert result.advice == "edgectl registry login quay.io"
 
 

@@ -1,9 +1,10 @@
 """Buffering of devices' replies to remote calls."""
 
+from http import HTTPStatus
+
 import pytest
 
 from edge.errors import RequestError
-from hub.calls import mailboxes
 from hub.calls.mailboxes import (
     REMOTE_CALL_IDLE_TIMEOUT,
     REMOTE_CALLS_MAX,
@@ -51,7 +52,7 @@ def test_abandoned_calls_are_closed_at_the_limit(boxes):
         boxes.open(number.to_bytes(16, "big"), "n1", 1.0)
     with pytest.raises(RequestError) as busy:
         boxes.open(b"?" * 16, "n1", 1.0)
-    assert busy.value.status == mailboxes.HTTP_UNAVAILABLE
+    assert busy.value.status == HTTPStatus.SERVICE_UNAVAILABLE
     boxes.open(b"?" * 16, "n1", REMOTE_CALL_IDLE_TIMEOUT + 1.0)
     assert len(boxes.boxes) == 1
 
