@@ -9,12 +9,10 @@ from edge.documents import Deployment
 from edge.model import VolumeStatus, Workload
 from edge.model.replication import CopyStatus, DataStatus
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import colocation, data_moves, replicated, volumes
+from edge.placement import colocation, replicated, volumes
 from edge.placement.replicated import Holder, Recovery
 from edge.text_utils import join_truncated, quoted_command
 from edge.units import format_duration
-
-MAX_NAMED_VOLUMES = 3  # in one message
 
 
 class DeviceData(Struct, frozen=True, kw_only=True):
@@ -62,36 +60,6 @@ class ReplicatedUnit(Struct, frozen=True, kw_only=True):
         if self.copies or self.problem:
             return quoted_command(self.problem) or f"edgectl ps {deployment_of(self.slot)}"
         return f"add a device at site {self.device.site}, or run edgectl node approve NAME"
-
-
-class DivergedVolume(Struct, frozen=True, kw_only=True):
-    """A version of a volume that a device kept when another version became the original."""
-
-    name: str
-    """The name that `edgectl` accepts: ``deployment/volume@device``."""
-    version_of: str
-    """The name, in the same form, under which the workload mounts the volume."""
-    site: str
-
-    @property
-    def summary(self) -> str:
-        """Return a sentence for alerts and `edgectl doctor`."""
-        return f"volume {self.name} has diverged: it may have writes that the running replica lacks"
-
-    @property
-    def advice(self) -> str:
-        """Return how to compare the volume with the current one, and how to go back to it."""
-        return replicated.version_advice(self.version_of)
-
-
-class VanishedVolume(Struct, frozen=True, kw_only=True):
-    """A unit that a device neither starts nor syncs, because a volume lost all of its files."""
-
-    name: str
-    """``deployment/volume@device``, with the unit's first volume."""
-    site: str
-    summary: str
-    advice: str
 
 
 def replicating_workload(deployment: Deployment, workload: Workload) -> Workload | None:
@@ -157,52 +125,6 @@ def find_lagging_units(
         if not any(slot in each.slots and each.role == "primary" for each in device.data):
             problem = f"{device.name} does not report that it replicates the volumes"
             yield ReplicatedUnit(slot=slot, device=device, problem=problem)
-
-
-def find_diverged_volumes(
-    deployments: Mapping[str, Deployment], devices: Iterable[DeviceData]
-) -> Iterator[DivergedVolume]:
-    """Yield the diverged volumes of existing deployments, except those that a workload mounts."""
-    for device in devices:
-        for stored in (e for e in device.volumes if data_moves.is_diverged_volume(e.volume)):
-            deployment = deployments.get(stored.deployment)
-            if deployment is None:
-                continue
-            if not volumes.workloads_owning_volume(deployment.workloads, stored.volume):
-                name = f"{stored.deployment}/{stored.volume}@{device.name}"
-                origin = f"{stored.deployment}/{_origin(deployment, stored.volume)}@{device.name}"
-                yield DivergedVolume(name=name, version_of=origin, site=device.site)
-
-
-def _origin(deployment: Deployment, diverged: str) -> str:
-    mounted = sorted(name for each in deployment.workloads for name in volumes.named_volumes(each))
-    stem = diverged.rpartition("-diverged-")[0]
-    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), stem)
-
-
-def find_vanished_volumes(
-    deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
-) -> Iterator[VanishedVolume]:
-    """Yield the units of existing deployments that lost all files of a volume across a boot."""
-    reports = list_reports(devices)
-    for holder in (each for each in reports if each.status.hold == "vanished"):
-        status = holder.status
-        name = deployment_of(status.slots[0])
-        if name not in deployments:
-            continue
-        nearby = [each for each in reports if each.site == holder.site]
-        recovery = replicated.find_recovery(nearby, status.slots[0], status.volumes)
-        unit = f"{name}/{min(status.volumes, default='VOLUME')}"
-        names = " or ".join(status.volumes[:MAX_NAMED_VOLUMES])
-        names += " or another" if status.volumes[MAX_NAMED_VOLUMES:] else ""
-        state = f"all files of volume {names} of {name} vanished when {holder.node} booted"
-        remedy = recovery.remedy if recovery else "check that device's disk"
-        yield VanishedVolume(
-            name=f"{unit}@{holder.node}",
-            site=holder.site,
-            summary=f"{state}; {remedy}",
-            advice=(recovery.command if recovery else "") or "edgectl volumes",
-        )
 
 
 def list_reports(devices: Iterable[DeviceData]) -> list[Holder]:

@@ -51,8 +51,8 @@ def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[Sectio
     """
     if before is None:
         return ()
-    old = {each.name: each for each in before.workloads}
-    new = {each.name: each for each in after.workloads}
+    old = before.workloads_by_name
+    new = after.workloads_by_name
     changed = (name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
     parts = [_part(name, old.get(name), new.get(name)) for name in sorted(changed)]
     if before.together != after.together:

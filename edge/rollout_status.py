@@ -44,7 +44,7 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
 
 def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
     """Return the replicas of run-once jobs that failed in a revision."""
-    known = {each.name: each for each in newest.workloads}
+    known = newest.workloads_by_name
     jobs = {name for name in known if dependencies.is_run_once_job(name, known)}
     failed = (newest.name, newest.version, "failed")
     return [e for e in rows if (e.deployment, e.revision, e.state) == failed and e.workload in jobs]

@@ -76,6 +76,11 @@ class Deployment(Document, frozen=True, tag="deployment"):
         """Return the name of the deployment's revision history, which includes deletions."""
         return f"deployment/{self.name}"
 
+    @property
+    def workloads_by_name(self) -> dict[str, model.Workload]:
+        """Return the revision's workloads by name."""
+        return {each.name: each for each in self.workloads}
+
 
 class Tombstone(Document, frozen=True, tag="tombstone"):
     """The deletion of a deployment; a later revision may recreate it."""

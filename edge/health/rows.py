@@ -148,7 +148,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         workloads = []
         for (owner, name), replicas in sorted(by_name.items()):
             if deployment := self.ledger.deployments.get(owner):
-                spec = next((each for each in deployment.workloads if each.name == name), None)
+                spec = deployment.workloads_by_name.get(name)
                 workloads.append(WorkloadRows(deployment, spec, replicas))
         return workloads
 

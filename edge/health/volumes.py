@@ -4,29 +4,79 @@ from collections.abc import Iterable, Iterator
 
 from edge import replicated_data
 from edge.api.nodes import NodeRow
+from edge.documents import Deployment
 from edge.health.problems import Kind, Problem, deployment_subject, device_subject
 from edge.health.rows import FleetRows
+from edge.names import deployment_of
+from edge.placement import data_moves, replicated, volumes
 from edge.replicated_data import DeviceData
 from edge.text_utils import join_truncated
 
+MAX_NAMED_VOLUMES = 3  # in one message
+
 
 def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
-    devices = _device_data(rows, (e for e in rows.devices.values() if e.data or e.volumes))
-    for vanished in replicated_data.find_vanished_volumes(rows.ledger.deployments, devices):
-        subject = deployment_subject(vanished.name, vanished.site)
-        yield Problem(Kind.VOLUME_VANISHED, subject, "error", vanished.summary, vanished.advice)
+    yield from _vanished_volumes(rows)
     for volume in rows.left_behind:
         device = rows.devices.get(volume.node)
         subject = deployment_subject(volume.slot, device.site if device else "")
         summary = f"{volume.summary}; {volume.remedies}"
         yield Problem(Kind.VOLUME_LEFT_BEHIND, subject, "error", summary, volume.command)
-    for diverged in replicated_data.find_diverged_volumes(rows.effective, devices):
-        subject = deployment_subject(diverged.name, diverged.site)
-        yield Problem(Kind.VOLUME_DIVERGED, subject, "error", diverged.summary, diverged.advice)
+    yield from _diverged_volumes(rows)
     for name in rows.detached:
         summary = f"no replica mounts the data in {name} any more"
         advice = "mount the volume in the manifest, or delete its data: edgectl volumes remove"
         yield Problem(Kind.VOLUME_DETACHED, deployment_subject(name), "notice", summary, advice)
+
+
+def _vanished_volumes(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the units of existing deployments that lost all files of a volume across a boot."""
+    devices = _device_data(rows, (each for each in rows.devices.values() if each.data))
+    reports = replicated_data.list_reports(devices)
+    for holder in (each for each in reports if each.status.hold == "vanished"):
+        status = holder.status
+        name = deployment_of(status.slots[0])
+        if name not in rows.ledger.deployments:
+            continue
+        nearby = [each for each in reports if each.site == holder.site]
+        recovery = replicated.find_recovery(nearby, status.slots[0], status.volumes)
+        unit = f"{name}/{min(status.volumes, default='VOLUME')}@{holder.node}"
+        names = " or ".join(status.volumes[:MAX_NAMED_VOLUMES])
+        names += " or another" if status.volumes[MAX_NAMED_VOLUMES:] else ""
+        remedy = recovery.remedy if recovery else "check that device's disk"
+        yield Problem(
+            Kind.VOLUME_VANISHED,
+            deployment_subject(unit, holder.site),
+            "error",
+            f"all files of volume {names} of {name} vanished when {holder.node} booted; {remedy}",
+            (recovery.command if recovery else "") or "edgectl volumes",
+        )
+
+
+def _diverged_volumes(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the versions that devices kept when another became the original, unless mounted."""
+    for device in rows.devices.values():
+        for stored in device.volumes or ():
+            deployment = rows.effective.get(stored.deployment)
+            if deployment is None or not data_moves.is_diverged_volume(stored.volume):
+                continue
+            if volumes.workloads_owning_volume(deployment.workloads, stored.volume):
+                continue
+            name = f"{stored.deployment}/{stored.volume}@{device.name}"
+            origin = f"{stored.deployment}/{_origin(deployment, stored.volume)}@{device.name}"
+            yield Problem(
+                Kind.VOLUME_DIVERGED,
+                deployment_subject(name, device.site),
+                "error",
+                f"volume {name} has diverged: it may have writes that the running replica lacks",
+                replicated.version_advice(origin),
+            )
+
+
+def _origin(deployment: Deployment, diverged: str) -> str:
+    mounted = sorted(name for each in deployment.workloads for name in volumes.named_volumes(each))
+    stem = diverged.rpartition("-diverged-")[0]
+    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), stem)
 
 
 def check_replication(rows: FleetRows) -> Iterator[Problem]:

@@ -339,12 +339,17 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     if len(served) > converters.PORTS_MAX:
         problem = f"cannot serve {len(served)} ports: at most {converters.PORTS_MAX}"
         raise table.error("serves", problem)
-    if listed and IP_LIKE_NAME_PATTERN.fullmatch(name):
-        problem = f"cannot offer a service under the name {name}: it looks like an IP address"
-        raise table.error("serves", f"{problem}; rename the workload")
     if listed:
-        _require_bridge(table, "serves")
+        _require_reachable(table, "serves", name)
     return served
+
+
+def _require_reachable(table: TomlTable, key: str, name: str) -> None:
+    """Reject ``key`` unless other workloads can reach this one by its name."""
+    if IP_LIKE_NAME_PATTERN.fullmatch(name):
+        problem = f"cannot offer a service under the name {name}: it looks like an IP address"
+        raise table.error(key, f"{problem}; rename the workload")
+    _require_bridge(table, key)
 
 
 def _served(value: object) -> Serve | None:
@@ -354,11 +359,8 @@ def _served(value: object) -> Serve | None:
 def read_networks(table: TomlTable, name: str) -> tuple[str, ...]:
     """Return the deployment's networks that a workload is on."""
     networks = table.read_list("networks", converters.parse_network_name)
-    if networks and IP_LIKE_NAME_PATTERN.fullmatch(name):
-        problem = f"cannot offer a service under the name {name}: it looks like an IP address"
-        raise table.error("networks", f"{problem}; rename the workload")
     if networks:
-        _require_bridge(table, "networks")
+        _require_reachable(table, "networks", name)
     return networks
 
 

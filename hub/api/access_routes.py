@@ -17,9 +17,7 @@ from edge.errors import RequestError
 from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.api import requests
-from hub.api.openapi import (
-    Route,
-)
+from hub.api.openapi import Route
 from hub.api.permissions import Access
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter

@@ -12,10 +12,7 @@ from edge.errors import StoreError
 from edge.names import Counter, is_name
 from edge.units import HOUR
 from hub.api import requests
-from hub.api.openapi import (
-    Route,
-    query_param,
-)
+from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.store.database_thread import DatabaseThread
 

@@ -29,11 +29,7 @@ from edge.names import Counter
 from edge.units import GIB, MIB
 from hub.api import requests
 from hub.api.blob_maintenance import StoreMaintenance
-from hub.api.openapi import (
-    Raw,
-    Route,
-    query_param,
-)
+from hub.api.openapi import Raw, Route, query_param
 from hub.api.permissions import Access
 from hub.blobs import access, downloads, releases
 from hub.blobs.downloads import PackBody

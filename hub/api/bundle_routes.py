@@ -12,9 +12,7 @@ from edge.bundles import reports
 from edge.errors import RequestError
 from edge.text_utils import join_truncated
 from hub.api import bundle_rows, requests
-from hub.api.openapi import (
-    Route,
-)
+from hub.api.openapi import Route
 from hub.api.permissions import Access
 from hub.fleet import devices
 from hub.fleet.rate_limits import ResourceQuota

@@ -22,11 +22,7 @@ from edge.names import Counter
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
 from hub.api import requests
-from hub.api.openapi import (
-    LONG_POLL_LIMIT_TEXT,
-    Route,
-    query_param,
-)
+from hub.api.openapi import LONG_POLL_LIMIT_TEXT, Route, query_param
 from hub.api.permissions import Access
 from hub.api.polling import LongPoller
 from hub.calls.mailboxes import OutgoingRemoteCallFrame

@@ -14,10 +14,7 @@ from starlette.responses import Response
 from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
 from hub.api import requests, rows
-from hub.api.openapi import (
-    Raw,
-    Route,
-)
+from hub.api.openapi import Raw, Route
 from hub.api.permissions import Access
 from hub.fleet import replication
 from hub.intake.writer import StateWriter

@@ -8,7 +8,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from msgspec import Struct, field, structs
+from msgspec import Struct, structs
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
 from edge.documents import Deployment
@@ -32,9 +32,14 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
 
     fleet: FleetView
     placement: CurrentPlacement
-    rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
-    stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    rollouts: Mapping[str, RolloutState]
+    stranded: Mapping[str, tuple[str, ...]]
     """Deployment name → devices that cannot update until an operator signs a rollout command."""
+
+    def find_rollout(self, newest: Deployment) -> RolloutState | None:
+        """Return the rollout of a deployment's newest revision, or None if it has none."""
+        rollout = self.rollouts.get(newest.name)
+        return rollout if rollout and rollout.scope.version == newest.version else None
 
 
 def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
@@ -58,9 +63,7 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
     newest = snapshot.fleet.ledger.deployments.get(name)
     if newest is None:
         return None
-    progress = snapshot.rollouts.get(name)
-    if progress is not None and progress.scope.version != newest.version:
-        progress = None
+    progress = snapshot.find_rollout(newest)
     return _rollout_row(snapshot, newest, progress, _replica_progress(snapshot, newest, progress))
 
 
@@ -72,8 +75,7 @@ def decided_rollout_rows(snapshot: RolloutSnapshot) -> Iterator[RolloutRow]:
     reports = (each.latest.report for each in snapshot.fleet.statuses.values() if each.latest)
     failed = {(each.deployment, each.version) for report in reports for each in report.failures}
     for name, newest in sorted(snapshot.fleet.ledger.deployments.items()):
-        progress = snapshot.rollouts.get(name)
-        if progress and progress.scope.version == newest.version:
+        if progress := snapshot.find_rollout(newest):
             row = _rollout_row(snapshot, newest, progress, progress.scope.units)
             if row.phase in ROLLED_BACK_PHASES:
                 strays = (

@@ -119,8 +119,7 @@ def _with_lost_target_advice(
     row: ReplicaRow, deployment: Deployment | None, sources: Iterable[DeviceStatus]
 ) -> ReplicaRow | None:
     """Add how to start an unreplicated replica from the data that the source of a move has."""
-    workloads = deployment.workloads if deployment else ()
-    workload = next((each for each in workloads if each.name == row.workload), None)
+    workload = deployment.workloads_by_name.get(row.workload) if deployment else None
     if deployment is None or workload is None or not row.node:
         return None
     if replicated_data.replicating_workload(deployment, workload):

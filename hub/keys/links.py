@@ -43,7 +43,7 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
 
 def decode_share_links(text: str) -> tuple[ShareLink, ...]:
     """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
-    return decoding.try_decode(text or "[]", tuple[ShareLink, ...]) or ()
+    return decoding.try_decode(text, tuple[ShareLink, ...]) or ()
 
 
 def encode_share_links(links: Sequence[ShareLink]) -> str:

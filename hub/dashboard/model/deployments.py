@@ -1,5 +1,6 @@
 """One summary per deployment: placement, health and rollout state."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
@@ -7,6 +8,7 @@ from msgspec import Struct
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.text_utils import join_truncated, pluralise
+from hub.api.rollout_rows import RolloutSnapshot
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.rollouts.manager import RolloutState
@@ -48,26 +50,16 @@ class DeploymentSummary(Struct, frozen=True, kw_only=True):
 
 
 def summarise_deployments(
-    deployments: Mapping[str, Deployment],
-    replicas: Iterable[ReplicaSummary],
-    rollouts: Mapping[str, RolloutState],
+    snapshot: RolloutSnapshot, replicas: Iterable[ReplicaSummary]
 ) -> tuple[DeploymentSummary, ...]:
     """Return a summary of every deployment, sorted by name."""
-    owned: dict[str, list[ReplicaSummary]] = {name: [] for name in deployments}
+    owned = defaultdict(list)
     for replica in replicas:
-        if replica.row.deployment in owned:
-            owned[replica.row.deployment].append(replica)
+        owned[replica.row.deployment].append(replica)
     return tuple(
-        _summarise(document, owned[name], latest_rollout(document, rollouts))
-        for name, document in sorted(deployments.items())
+        _summarise(document, owned[name], snapshot.find_rollout(document))
+        for name, document in sorted(snapshot.fleet.ledger.deployments.items())
     )
-
-
-def latest_rollout(newest: Deployment, rollouts: Mapping[str, RolloutState]) -> RolloutState | None:
-    """Return the rollout of the newest revision, or None if it has none."""
-    rollout = rollouts.get(newest.name)
-    is_current = rollout is not None and rollout.scope.version == newest.version
-    return rollout if is_current else None
 
 
 def _summarise(

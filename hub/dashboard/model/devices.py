@@ -4,13 +4,13 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
-from edge.api.nodes import ReplicaRow
+from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeDeviceRow
+from edge.health import FleetRows
 from edge.names import NodeName
 from edge.text_utils import join_truncated, pluralise
-from hub.api import rows
 from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.fleet.devices import DeviceStatus
@@ -98,23 +98,19 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
 
 
 def summarise_devices(
-    view: FleetView,
-    states: Mapping[str, str],
-    replicas: Mapping[str, ReplicaSummary],
-    upgrades: Iterable[UpgradeDeviceRow] = (),
+    view: FleetView, rows: FleetRows, replicas: Mapping[str, ReplicaSummary]
 ) -> dict[str, DeviceSummary]:
-    """Return the dashboard summary of every device, by device name.
-
-    ``replicas`` maps replica IDs to replicas; ``states`` maps device names to states.
-    """
+    """Return the dashboard summary of every device, by name; ``replicas`` is keyed by ID."""
     assigned: dict[str, list[ReplicaSummary]] = {}
     for replica in replicas.values():
         assigned.setdefault(replica.row.node, []).append(replica)
-    names = sorted(view.statuses, key=natural_sort_key)
-    summaries: dict[str, DeviceSummary] = {
-        n: _summarise(view, n, states[n], assigned.get(n, ()), replicas) for n in names
+    upgrades = {each.name: each for each in rows.upgrade.devices}
+    return {
+        row.name: _summarise(
+            view, row, assigned.get(row.name, ()), replicas, upgrades.get(row.name)
+        )
+        for row in sorted(rows.nodes, key=lambda each: natural_sort_key(each.name))
     }
-    return summaries | {e.name: structs.replace(summaries[e.name], upgrade=e) for e in upgrades}
 
 
 @lru_cache(maxsize=SORT_KEY_CACHE_SIZE)
@@ -154,29 +150,30 @@ def group_by_site(devices: Iterable[DeviceSummary]) -> list[tuple[str, list[Devi
 
 def _summarise(
     view: FleetView,
-    name: NodeName,
-    state: str,
+    row: NodeRow,
     assigned: Sequence[ReplicaSummary],
     replicas: Mapping[str, ReplicaSummary],
+    upgrade: UpgradeDeviceRow | None,
 ) -> DeviceSummary:
-    device = view.statuses[name]
-    alarm = view.alarms.get(device.device, "")
-    badge = "warning" if alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
+    device = view.statuses[NodeName(row.name)]
+    state = row.state
+    badge = "warning" if row.alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
     # A failed run says nothing about the device's services.
     is_down = any(
         e.badge == "down" and not (e.row.job and e.row.state == "failed") for e in assigned
     )
     return DeviceSummary(
-        name=name,
+        name=row.name,
         site=device.site,
         badge="down" if is_down else badge,
         state="down" if is_down and badge == "ok" else state,
-        reason=rows.device_connectivity(view, device).reason or alarm or device.not_ready_reason,
+        reason=row.reason,
         since=device.last_seen,
         labels=device.labels,
         replicas=tuple(assigned),
         moved=tuple(_moved(device, replicas)) if state == "dead" else (),
         version=device.agent_version,
+        upgrade=upgrade,
     )
 
 

@@ -85,7 +85,7 @@ def group_into_workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
 
 
 def _summaries(spec: Deployment, places: Mapping[str, list[JobOnDevice]]) -> Iterator[JobSummary]:
-    workloads = {each.name: each for each in spec.workloads}
+    workloads = spec.workloads_by_name
     runs = {each.name: each.run for each in spec.workloads if each.run}
     first = {name: dependencies.first_job_of_workflow(name, workloads) for name in runs}
     depth = {name: dependencies.count_dependencies(workloads, name) for name in runs}

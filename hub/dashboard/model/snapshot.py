@@ -83,12 +83,11 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
 def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_rollout_snapshot(state, now)
-    specs = state.ledger.deployments
     rows = health_rows.collect_rows(state, now, view)
     problems = tuple(each for each in health.find_problems(rows) if each.needs_attention)
     states = {row.name: row.state for row in rows.nodes}
     slots = replicas.summarise_replicas(rows.replicas, states, problems)
-    summaries = devices.summarise_devices(view.fleet, states, slots, rows.upgrade.devices)
+    summaries = devices.summarise_devices(view.fleet, rows, slots)
     failed = failures.find_failures(extras.events)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
@@ -100,8 +99,8 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         devices=_with_last_contact(summaries, failed, extras.metrics, now),
         replicas=slots,
         problems=problems,
-        deployments=deployments.summarise_deployments(specs, slots.values(), state.rollout_states),
-        jobs=jobs.summarise_jobs(specs, slots.values()),
+        deployments=deployments.summarise_deployments(view, slots.values()),
+        jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
         failures=failed,
         tokens=enrolment.join_token_rows(state.ledger),
         maintenance=state.ledger.quiet(now),

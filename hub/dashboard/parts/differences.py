@@ -24,8 +24,8 @@ class DiffRow(Struct, frozen=True, kw_only=True):
 
 def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ...]:
     """Return the changes between two revisions, sorted by workload and field."""
-    old = {each.name: each for each in before.workloads} if before else {}
-    new = {each.name: each for each in after.workloads}
+    old = before.workloads_by_name if before else {}
+    new = after.workloads_by_name
     names = sorted(old.keys() | new.keys())
     changes = {name: _changed_fields(old.get(name), new.get(name)) for name in names}
     return tuple(_shortened_row(name, field) for name in names for field in changes[name])

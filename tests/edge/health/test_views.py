@@ -2,10 +2,12 @@
 
 from typing import get_args
 
+import msgspec
 import pytest
 
 from edge import conditions, health
 from edge.api.alerts import AlertKind
+from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import overview
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
@@ -179,6 +181,26 @@ def test_the_problems_of_a_held_replica_name_the_hold():
     problems = health.find_problems(api_rows(down("waiting", conditions=(hold,))))
     causes = {each.kind: [cause.code for cause in each.causes] for each in problems}
     assert causes == {Kind.WORKLOAD_DOWN: ["secret"], Kind.REPLICA_PENDING: ["secret"]}
+
+
+@pytest.mark.parametrize("code", ["", "promote", "failed"])
+def test_conditions_without_their_values_break_no_view(code):
+    kinds = (conditions.EXIT, conditions.ROTATION, conditions.LOG_FORWARDING, conditions.RECOVERY)
+    malformed = tuple(conditions.create(kind, code) for kind in (*kinds, conditions.ADVICE, "new"))
+    state = down("waiting", conditions=malformed)
+    assert not overview.summarise(api_rows(state), ()).ok
+    assert all(each.advice for each in doctor_findings(api_rows(state)))
+    assert dashboard(state, lasting_alerts(state))
+
+
+def test_clients_can_read_a_full_condition_whose_device_ids_become_longer_names():
+    device = builders.Device("n" * 63)
+    ledger = hub(signed(builders.member(device))).ledger
+    state = down("waiting", conditions=(conditions.advise(f"{device.id} " * 1000),))
+    state.ledger.members[device.id] = ledger.members[device.id]
+    encoded = msgspec.json.encode(api_rows(state).replicas)
+    row = msgspec.json.decode(encoded, type=list[ReplicaRow])[0]
+    assert conditions.suggested_command(row).startswith(device.name)
 
 
 def test_every_kind_of_alert_has_a_problem():

@@ -91,3 +91,8 @@ async def test_all_but_the_public_routes_require_a_session(tmp_path: Path) -> No
             response = await asgi.send_request(app, verb.upper(), path)
             is_guarded = response.status == 401 and response.json["error"]["reason"] == "no-session"
             assert is_guarded == ((path, verb) not in PUBLIC), (path, verb)
+
+
+def test_components_keep_the_names_that_generated_clients_use():
+    components = openapi.openapi_document(ROUTE_GROUPS, "1")["components"]["schemas"]
+    assert {"Error", "Problem", "HubWord", "LinkWish"} <= components.keys()
