@@ -101,7 +101,7 @@ class SimAsyncLoop(asyncio.BaseEventLoop):
         self._first_steps.append(self._queue.pop())
         return task
 
-    def run_in_executor(  # type: ignore[override]
+    def run_in_executor(
         self, _executor: object, func: Callable[..., Any], *args: object
     ) -> asyncio.Future[Any]:
         """Call the function at once, without a thread."""

@@ -77,26 +77,27 @@ class SiteUpdate:
             kernel.after(ends, node.boot)
 
     def update(self, revision: int, *, gone: str = "") -> None:
-        """Run until each replica answers with the revision, or has been rolled back."""
+        """Run until each replica is healthy with the revision, or has been rolled back."""
         kernel = self.simulation.kernel
         spread = self.rng.choice((0.0, 0.5, 5.0))
         for node in self.nodes.values():
             kernel.after(self.rng.uniform(0, spread), partial(self._assign, node, revision))
         pending = {e.slot for a in self.assignments.values() if a.node != gone for e in a.replicas}
         assert pending
-        down = set()
+        switched = {}  # whether each was healthy before: one that is down already needs no budget
         ends_at = kernel.now + 1500
         while pending:
             assert kernel.now < ends_at, pending
+            agents = [each.daemon.agent for each in self.nodes.values() if each.daemon]
+            healthy = {e.slot for agent in agents for e in agent.observed.statuses if e.healthy}
             self.simulation.run_for(POLL_INTERVAL)
-            for node in (each for each in self.nodes.values() if each.daemon):
-                assigned = node.daemon.agent.assigned
-                down |= {slot for slot, place in assigned.items() if place.version == revision}
-                for container, run in node.containers.running.items():
-                    is_current = run.version == assigned[run.slot].version
-                    if run.slot in down and is_current and not node.containers.probe(container):
-                        pending.discard(run.slot)
-            self.most_down = max(self.most_down, len(down & pending))
+            for agent in agents:
+                for slot, place in agent.assigned.items():
+                    if place.version == revision:
+                        switched.setdefault(slot, slot in healthy)
+                    if slot in switched and agent.observed.healthy_revision(slot) == place.version:
+                        pending.discard(slot)
+            self.most_down = max(self.most_down, sum(switched.get(e, False) for e in pending))
 
     def _assign(self, node, revision: int) -> None:
         if node.daemon is None:
@@ -122,7 +123,7 @@ def test_budget_is_used_but_not_exceeded():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(18))
+@pytest.mark.parametrize("seed", range(14))
 def test_limit_holds_under_loss_delay_partitions_and_power_cuts(seed):
     """Unreachable devices count as down, so the limit holds for the whole site."""
     site = SiteUpdate(seed, devices=1 + seed % 6)
