@@ -50,7 +50,7 @@ DELTA_WAIT = 20.0
 DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
 """Concurrent downloads, in total and per device or operator. Other requests must still fit."""
 BINARY = Raw("success", BINARY_MEDIA_TYPE)
-DELTA_PENDING = {HTTPStatus.ACCEPTED: {"description": "a delta is being made; ask again"}}
+DELTA_PENDING = {202: {"description": "a delta is being made; ask again"}}
 FIRST_PIECE_PARAM = query_param("first_piece", Counter, "the number of the piece after the header")
 BodyT = TypeVar("BodyT")
 

@@ -107,7 +107,7 @@ class SharedDashboardApp:
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
-    status = HTTPStatus.BAD_REQUEST
+    status: int = HTTPStatus.BAD_REQUEST
     if isinstance(error, RequestError):
         status = error.status
     elif isinstance(error, HTTPException):

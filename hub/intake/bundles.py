@@ -7,7 +7,6 @@ device's own MQTT topic.
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from http import HTTPStatus
 
 from msgspec import Struct
 
@@ -64,6 +63,7 @@ HTTP_STATUSES: Mapping[str, int] = {
     "out-of-limits": 429,
 }
 """The HTTP status for each reason to reject a document. Other reasons give 403."""
+HTTP_FORBIDDEN = 403
 
 
 class CertificateSubject(Struct, frozen=True, kw_only=True):
@@ -280,7 +280,7 @@ def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"")
 
 def http_status(refused: Refused | None) -> int:
     """Return the HTTP status for a submitted batch of documents, given any refusal."""
-    return HTTP_STATUSES.get(refused.reason, HTTPStatus.FORBIDDEN) if refused else 200
+    return HTTP_STATUSES.get(refused.reason, HTTP_FORBIDDEN) if refused else 200
 
 
 def _holders(state: HubState, stream: str) -> set[str]:

@@ -7,13 +7,15 @@ live("name") %}``: a single element whose ``id`` is that name.
 
 from collections.abc import Callable, Mapping
 from functools import cache
-from http import HTTPStatus
 from typing import Any
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from msgspec import Struct, field
 
 from edge.text_utils import replace_unprintable
+
+HTTP_OK = 200
+HTTP_NOT_FOUND = 404
 
 
 class RenderedPage(Struct, frozen=True, kw_only=True):
@@ -22,10 +24,10 @@ class RenderedPage(Struct, frozen=True, kw_only=True):
     page: str
     parts: Mapping[str, str] = field(default_factory=dict)
     """Element ID → that element's HTML."""
-    status: int = HTTPStatus.OK
+    status: int = HTTP_OK
 
 
-def render(template: str, values: Mapping[str, Any], status: int = HTTPStatus.OK) -> RenderedPage:
+def render(template: str, values: Mapping[str, Any], status: int = HTTP_OK) -> RenderedPage:
     """Return a template filled with values."""
     parts: dict[str, str] = {}
 

@@ -4,7 +4,6 @@ Rendering has no side effects: the same fleet snapshot and time give the same pa
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from http import HTTPStatus
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -15,7 +14,7 @@ from hub.dashboard.model.replicas import REPLICA_LABELS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import deployment, enrol, events, filters, fleet, node, site
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.pages.rendering import RenderedPage, render
+from hub.dashboard.pages.rendering import HTTP_NOT_FOUND, HTTP_OK, RenderedPage, render
 from hub.dashboard.parts import headline
 from hub.dashboard.parts.times import TimeFormatter
 
@@ -143,7 +142,7 @@ def _in_layout(request: PageRequest, template: str, here: str, **values: object)
         "notices": headline.missing_data_banners(snapshot, request.clock.now),
         "stream": f"{LIVE_UPDATES_PATH_PREFIX}{request.path}{request.filters.query_string()}",
     }
-    return render(template, {**layout, **values}, HTTPStatus.OK if here else HTTPStatus.NOT_FOUND)
+    return render(template, {**layout, **values}, HTTP_OK if here else HTTP_NOT_FOUND)
 
 
 def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
