@@ -2,6 +2,7 @@
 
 import asyncio
 
+from node.images.registry_proxy.messages import PullError, ServeLayerRequest
 from node.images.registry_proxy.process import RegistryProxyProcess
 
 
@@ -20,3 +21,13 @@ async def test_a_lingering_process_serves_the_next_pull_and_then_exits(tmp_path)
             await asyncio.sleep(0.01)
     await asyncio.sleep(0.05)  # for the event loop to reap it
     assert log.read_text().split() == ["start", "end"]
+
+
+async def test_a_pull_fails_if_the_process_dies_in_the_middle_of_a_reply():
+    proxy = RegistryProxyProcess(("sh", "-c", "read request; printf '{'; exit 7"))
+    for name in ("first", "after a restart"):
+        await proxy.start(name)
+        reply = await proxy.serve_layer(ServeLayerRequest(id=name, digest="", neighbours=()))
+        assert isinstance(reply, PullError)
+        assert "(7)" in reply.problem
+        await proxy.close(name)
