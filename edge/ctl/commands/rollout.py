@@ -147,11 +147,11 @@ def roll_back(
         confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True)
         submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
-        steps = deploy_steps(deployed)
         stopped = [each.name for each in deployed.workloads if overrides.is_stopped(each)]
         if stopped and not outcome.has_staged_rollout(deployed):
-            steps.insert(0, ScaleDown(deployment=deployed, reduced=stopped))
-        watch.wait_for_revision(fleet, steps, timeout)
+            scale_down = ScaleDown(deployment=deployed, reduced=stopped)
+            watch.wait_for_revision(fleet, [scale_down], timeout)
+        watch.wait_for_revision(fleet, deploy_steps(deployed), timeout)  # a full timeout again
     if opts.is_json:
         terminal.print_data(opts.format_data({"name": name, "version": deployed.version}))
 

@@ -25,7 +25,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import all_at_once, old_revisions, outcome
 from edge.ctl.waiting import watch
-from edge.ctl.waiting.deploy import RevisionStep, ScaleDown, deploy_steps
+from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
@@ -151,15 +151,15 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         reduced = _reduced_workloads(newest, signed, request)
-        steps: list[RevisionStep] = [ScaleDown(deployment=signed, reduced=reduced)]
-        if not request.is_stop:
-            steps += deploy_steps(signed, allow_unplaced=request.allow_unplaced)
-        status = watch.wait_for_revision(fleet, steps, request.timeout)
+        scale_down = ScaleDown(deployment=signed, reduced=reduced)
+        status = watch.wait_for_revision(fleet, [scale_down], request.timeout)
         if request.is_stop:
             advice = f"`edgectl start {request.target}` starts it again"
             is_resumable = any(map(overrides.is_stopped, _select_workloads(signed, request)))
             terminal.print_message(f"{request.target}: stopped{f'; {advice}' * is_resumable}")
         else:
+            steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced)
+            status = watch.wait_for_revision(fleet, steps, request.timeout)  # a full timeout again
             _warn_of_missing_data(draft, status)
     if opts.is_json:
         rows = [tables.replica_to_json(row) for row in status.replicas]

@@ -215,4 +215,6 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         terminal.print_message(f"warning: {volume.reattach_warning}")
         terminal.confirm_or_abort("Move the replica?", is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
-        watch.wait_for_revision(fleet, deploy.deploy_steps(draft.deployment), timeout)
+        signed = draft.deployment
+        arrival = deploy.Reassignment(deployment=signed, slot=volume.slot, target=volume.node)
+        watch.wait_for_revision(fleet, [*deploy.deploy_steps(signed), arrival], timeout)

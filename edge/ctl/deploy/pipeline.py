@@ -67,9 +67,9 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
     for step in steps.STEPS:
         request, new_notices = step(request, fleet)
         notices += new_notices
-    for notice in notices:
-        if notice.kind == "message":  # now, because it may explain a question or an error
-            fleet.ui.print_message(notice.text)
+        for notice in new_notices:
+            if notice.kind == "message":  # now, because it may explain a question or an error
+                fleet.ui.print_message(notice.text)
     draft = prepare_deploy(fleet, request)
     if not request.is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)

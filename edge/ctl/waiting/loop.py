@@ -48,7 +48,6 @@ class Poller(Struct, Generic[Rows]):
             if str(error) != self._error:
                 terminal.print_message(f"  {error}; retrying")
             self._error = str(error)
-            self._etag = ""
             return None
         self._error = ""
         if update is not None or not self._etag:
@@ -57,7 +56,7 @@ class Poller(Struct, Generic[Rows]):
 
     def pause(self, seconds: float = POLL_INTERVAL) -> None:
         """Sleep between two polls, unless the next one waits at the hub."""
-        if not self._etag:
+        if self._error or not self._etag:
             time.sleep(max(0.0, seconds))
 
 

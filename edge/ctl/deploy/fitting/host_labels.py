@@ -40,10 +40,11 @@ def with_host_labels(
     named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
     if not named or fleet.local_operator.scope.name:
         return rows
+    devices = fleet.snapshot.devices()  # this adds to `first_seen`
     seen = fleet.store.first_seen
     now = fleet.now()
     labels = dict(rows.labels)
-    for device in fleet.snapshot.devices().values():
+    for device in devices.values():
         if device.name not in named or NODE_LABEL in device.labels:
             continue
         if device.node is not None or (
