@@ -146,6 +146,11 @@ log_level_option = click.option(
     help=debug_log.LOG_LEVEL_OPTION_HELP,
 )
 """``--log-level``, which configures logging as soon as click parses it."""
+yes_option = click.option("--yes", is_flag=True, help="Skip confirmation.")
+allow_unplaced_option = click.option(
+    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
+)
+deployment_argument = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 as_written_option = click.option(
     "--as-written", is_flag=True, help="Use the manifest's images instead of released ones."
 )

@@ -77,7 +77,8 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True
     if workload.disk:
-        table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")
+        table["disk"] = _image(workload.disk)
+        table["qemu"] = table.pop("image")
         table.pop("security", None)
         table["stop_after"] = workload.stop_after  # a VM's default differs from a container's
         if workload.health:

@@ -29,5 +29,6 @@ def entries_by_path(workloads: Iterable[Workload]) -> dict[str, FolderEntry]:
     for mount in (each for workload in workloads for each in workload.mounts.values()):
         source = _source(mount)
         entries[source] = mount.file or FolderEntry(path="folder", is_folder=True)
-        entries |= {f"{source}/{e.path}": e for e in (mount.folder.entries if mount.folder else ())}
+        if mount.folder:
+            entries |= {f"{source}/{e.path}": e for e in mount.folder.entries}
     return {posixpath.normpath(path): entry for path, entry in sorted(entries.items())}

@@ -85,7 +85,8 @@ class LocalImage:
         if self._fallback is None:
             problem = f"layer {digest} does not match the image's configuration"
             raise ImageError(f"cannot use image {self.index.image_id}: {problem}")
-        self._readers, self._fallback = self._fallback()._readers, None  # noqa: SLF001
+        self._readers = self._fallback()._readers  # noqa: SLF001
+        self._fallback = None
         return self.open_layer(digest)
 
 

@@ -18,7 +18,8 @@ OWN_FD_PATH_PREFIXES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
 """Paths to a process's own open files, as a shell's `<(…)` creates them."""
 UCRED_BYTES = 12
 """The size of Linux's ``struct ucred`` (pid, uid and gid), which SO_PEERCRED returns."""
-ACCEPTED_REPLY, ACCEPT_TIMEOUT = b"+", 2.0  # seconds; the server may still be loading
+ACCEPTED_REPLY = b"+"
+ACCEPT_TIMEOUT = 2.0  # seconds; the server may still be loading
 LENGTH_PREFIX_BYTES = 4
 """The size of a request's length prefix."""
 SIGNAL_EXIT_CODE_OFFSET = 128

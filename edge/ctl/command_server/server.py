@@ -38,7 +38,8 @@ PRELOADED_MODULES = (
 KEY_AGENT_CHECK_INTERVAL = 60.0
 """Seconds between checks that the key agent is still running."""
 REQUEST_TIMEOUT = 5.0  # seconds
-EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
+EXIT_POLL = 0.002  # seconds
+EXIT_TIMEOUT = 2.0  # seconds; the agent replies, then exits
 MAX_REQUEST_BYTES = 4 * MIB
 """The size limit of a request. Linux limits arguments and environment to about 2 MiB."""
 STDIO_COUNT = 3

@@ -25,13 +25,15 @@ from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
     DURATION_PARAM,
     GlobalOptions,
+    allow_unplaced_option,
     as_written_option,
     build_options,
+    deployment_argument,
     global_options,
     scope_options,
+    yes_option,
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -44,10 +46,8 @@ from edge.text_utils import join_truncated, pluralise
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
 @click.option("--adopt", is_flag=True, help="Take over deployments applied from another folder.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for each deployment.")
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@click.option(
-    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
-)
+@yes_option
+@allow_unplaced_option
 @as_written_option
 @scope_options
 @build_options
@@ -130,7 +130,7 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
 
 
 @click.command("show")
-@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@deployment_argument
 @click.option(
     "--into",
     type=click.Path(path_type=Path, file_okay=False),

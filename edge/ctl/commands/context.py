@@ -11,7 +11,7 @@ from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
 from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.hub import http_client
-from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
+from edge.ctl.options import GlobalOptions, global_options, make_shell_completer, yes_option
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
 
@@ -66,7 +66,7 @@ def show(opts: GlobalOptions) -> None:
 
 @context.command()
 @click.argument("name", shell_complete=make_shell_completer("contexts"))
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 def remove(name: str, *, yes: bool) -> None:
     """Delete context NAME and its keys from this machine.
 

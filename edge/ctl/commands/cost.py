@@ -7,7 +7,7 @@ from edge.api.cost import CostRow, Costs, WorkloadCost
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables
-from edge.ctl.output.exits import not_found
+from edge.ctl.output.exits import node_not_found
 
 SECONDS_PER_MONTH = 30 * units.DAY
 MIN_SECONDS_FOR_ESTIMATE = 10 * units.MINUTE
@@ -27,7 +27,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
         costs = fleet.hub.get_traffic_and_disk_writes()
         names = {each.node for each in costs.nodes}
         if node and node not in names:
-            raise not_found(f"cannot find node {node!r}; see `edgectl get nodes`")
+            raise node_not_found(node)
         now = fleet.now()
     rows = [each for each in costs.nodes if node in {"", each.node}]
     if node:

@@ -1,13 +1,11 @@
 """`edgectl operator countersign`: takes over the devices of a removed or expired operator."""
 
-import sys
-
 import click
 
 from edge.ctl.fleet import countersigning
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
-from edge.ctl.options import GlobalOptions, global_options
+from edge.ctl.options import GlobalOptions, global_options, yes_option
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.text_utils import pluralise
@@ -16,7 +14,7 @@ from edge.trust import authority
 
 @click.command()
 @click.argument("name")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Take over the devices of NAME, a removed or expired operator.
@@ -39,7 +37,11 @@ def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             terminal.print_message(f"new devices and operators reject what {name} signed:")
             for document in documents:
                 terminal.print_message(f"  {review.describe(document)}")
-            _confirm(is_yes=yes)
+            terminal.require_confirmation(
+                "Sign these? Approved devices can receive secrets.",
+                "nothing was signed; check the list, and add --yes",
+                is_yes=yes,
+            )
             # First, or new machines would recognise the revoked devices of these tokens too.
             if authority.lapsed_signers(review.ledger, "revocation", fleet.now()):
                 fleet.snapshot.documents("revocation", warn=False)
@@ -53,11 +55,3 @@ def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             terminal.print_message(f"warning: {name} also signed {step}")
         for other in sorted(review.lapsed_documents(fleet.now()).keys() - {name}):
             terminal.print_message(f"warning: also run `edgectl operator countersign {other}`")
-
-
-def _confirm(*, is_yes: bool) -> None:
-    if is_yes:
-        return
-    if not sys.stdin.isatty():
-        raise CommandExit(ExitCode.FAILURE, "nothing was signed; check the list, and add --yes")
-    click.confirm("Sign these? Approved devices can receive secrets.", abort=True, err=True)

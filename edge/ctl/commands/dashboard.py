@@ -4,6 +4,7 @@ import os
 import sys
 import webbrowser
 from contextlib import suppress
+from http import HTTPStatus
 from pathlib import Path
 
 import click
@@ -16,7 +17,6 @@ from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
 from edge.units import DAY
 
-HTTP_NOT_FOUND = 404
 DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """On Linux, a browser is opened only if one of these is set, or a text browser might start."""
 PAGES_BY_LINK_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
@@ -126,6 +126,6 @@ def _check_and_unlock(fleet: Fleet) -> None:
     try:
         fleet.hub.page("/")
     except RequestError as error:
-        if error.status != HTTP_NOT_FOUND:
+        if error.status != HTTPStatus.NOT_FOUND:
             raise
         raise ConfigError("cannot open the dashboard: the hub is too old; upgrade it") from error

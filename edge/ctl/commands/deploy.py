@@ -13,7 +13,13 @@ from edge.ctl import options
 from edge.ctl.commands.shared import input_files
 from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    DURATION_PARAM,
+    GlobalOptions,
+    allow_unplaced_option,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import terminal
 
 if TYPE_CHECKING:
@@ -27,10 +33,8 @@ if TYPE_CHECKING:
     type=DURATION_PARAM,
     help="How long to wait (default: 120s, or until a staged rollout ends).",
 )
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@click.option(
-    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
-)
+@yes_option
+@allow_unplaced_option
 @click.option(
     "--watch",
     is_flag=True,
@@ -133,7 +137,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
 @click.command()
 @click.argument("name", shell_complete=options.COMPLETE_DEPLOYMENTS)
 @click.option("--timeout", type=DURATION_PARAM, default=120.0, help="How long to wait.")
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@yes_option
 @global_options
 def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.

@@ -9,9 +9,14 @@ from edge import revision_diff
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
+from edge.ctl.options import (
+    COMPLETE_NODES,
+    GlobalOptions,
+    deployment_argument,
+    global_options,
+)
 from edge.ctl.output import tables
-from edge.ctl.output.exits import not_found
+from edge.ctl.output.exits import node_not_found
 from edge.documents import Deployment, compatible
 from edge.model import Workload
 
@@ -29,14 +34,14 @@ def node(opts: GlobalOptions, name: str) -> None:
     with open_fleet(opts.context) as fleet:
         matches = [row for row in fleet.snapshot.nodes() if row.name == name]
         if not matches:
-            raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
+            raise node_not_found(name)
         replicas = [row for row in fleet.snapshot.replicas() if row.node == name]
     data = {"node": matches[0], "replicas": [tables.replica_to_json(row) for row in replicas]}
     opts.print_result(data, _format_node(matches[0], replicas, time.time()))
 
 
 @describe.command()
-@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@deployment_argument
 @global_options
 def deployment(opts: GlobalOptions, name: str) -> None:
     """Show the configuration and status of deployment NAME."""

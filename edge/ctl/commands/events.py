@@ -11,12 +11,8 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
-from edge.errors import RequestError, Unreachable
+from edge.ctl.waiting import loop
 from edge.events.query import EventFilter, sort_chronologically
-
-POLL_TIMEOUT = 20.0  # seconds of one long poll
-SECONDS_BETWEEN_POLLS = 1.0  # seconds between polls that fail or return at once
-HTTP_SERVER_ERROR = 500
 
 
 @click.command()
@@ -55,27 +51,20 @@ def _batches(
         backlog += batch
         after = str(batch[-1].id)
     yield [each for each in backlog if query.matches(each)]
-    last_error = ""
+
+    def fetch() -> tuple[Event, ...]:
+        # Without a cursor, the hub returns the newest events at once, even if there are none.
+        wait = loop.LONG_POLL_SECONDS if after else 0.0
+        return fleet.hub.events(after, wait, _filters(query)).events
+
+    poller = loop.periodic(fetch)
     while follow:
         started = time.monotonic()
-        try:
-            # Without a cursor, the hub returns the newest events at once, even if there
-            # are none.
-            wait = POLL_TIMEOUT if after else 0.0
-            batch = fleet.hub.events(after, wait, _filters(query)).events
-        except (Unreachable, RequestError) as error:
-            if isinstance(error, RequestError) and error.status < HTTP_SERVER_ERROR:
-                raise
-            if str(error) != last_error:
-                terminal.print_message(f"  {error}; retrying")
-            batch = ()
-            last_error = str(error)
+        if new := poller.poll():
+            after = str(new[-1].id)
+            yield [each for each in new if query.matches(each)]
         else:
-            last_error = ""
-        after = str(batch[-1].id) if batch else after
-        yield [each for each in batch if query.matches(each)]
-        if not batch:
-            time.sleep(max(0.0, SECONDS_BETWEEN_POLLS - (time.monotonic() - started)))
+            poller.pause(loop.POLL_INTERVAL - (time.monotonic() - started))
 
 
 def _filters(query: EventFilter) -> dict[str, str]:

@@ -26,7 +26,8 @@ from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 
 CERTIFICATE_TIMEOUT = 5.0  # seconds
-START_TIMEOUT, POLL_INTERVAL = 60.0, 0.1  # seconds
+START_TIMEOUT = 60.0  # seconds
+POLL_INTERVAL = 0.1  # seconds
 TLS_NAME_MISMATCH_CODES = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
 HEX_BYTE = "[0-9a-fA-F]{2}"
 FINGERPRINT_PATTERN = re.compile(rf"({HEX_BYTE}(?::?{HEX_BYTE}){{31}})(?::(.{{1,128}}))?")

@@ -10,14 +10,14 @@ from edge.ctl.deploy.planning import planner
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
     COMPLETE_NODES,
     DURATION_PARAM,
     GlobalOptions,
+    deployment_argument,
     global_options,
 )
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found, not_found
 from edge.ctl.remote import call_client, targets
 from edge.ctl.rollout import move_checks
 from edge.ctl.rollout.move_checks import PlacementSnapshot
@@ -29,7 +29,7 @@ from edge.text_utils import join_truncated
 
 
 @click.command()
-@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@deployment_argument
 @click.option(
     "--to",
     "target",
@@ -61,7 +61,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         rows = planner.load_state(fleet.snapshot, deployment.name, deployment.workloads)
         snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger)
         if target not in snapshot.nodes:
-            raise not_found(f"cannot find node {target!r}; see `edgectl get nodes`")
+            raise node_not_found(target)
         unit = _select_replicas(snapshot, matches, name)
         source = snapshot.current[unit[0]].node
         subject = join_truncated(unit)
@@ -73,7 +73,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         if tracker is None:
             _check_move(snapshot, unit, target)
             if not move_checks.has_data(snapshot, unit):
-                _move_without_data(fleet, rows, unit[0], target, timeout)
+                _move_without_data(fleet, unit[0], target, timeout)
                 terminal.print_message(f"{subject}: moved to {target}")
                 return
             tracker = _request_data_move(fleet, rows, snapshot, unit, target)
@@ -137,11 +137,9 @@ def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> 
         raise CommandExit(ExitCode.FAILURE, f"cannot move {unit[0]} to {target}: {why}")
 
 
-def _move_without_data(
-    fleet: Fleet, rows: FleetStatus, slot: Slot, target: str, timeout: float | None
-) -> None:
+def _move_without_data(fleet: Fleet, slot: Slot, target: str, timeout: float | None) -> None:
     problem = f"cannot move {slot} to {target}"
-    draft = reattach.prepare_reassignment(fleet, rows, slot, target, problem)
+    draft = reattach.prepare_reassignment(fleet, slot, target, problem)
     submission.sign_and_submit_deploy(fleet, draft)
     steps = deploy_steps(draft.deployment, allow_unplaced=True)
     steps.append(Reassignment(deployment=draft.deployment, slot=slot, target=target))
@@ -152,7 +150,7 @@ def _request_data_move(
     fleet: Fleet, rows: FleetStatus, snapshot: PlacementSnapshot, unit: Sequence[Slot], target: str
 ) -> MoveTracker:
     source = snapshot.current[unit[0]].node
-    draft = reattach.prepare_data_move(fleet, rows, unit, target)
+    draft = reattach.prepare_data_move(fleet, unit, target)
     submission.sign_and_submit_deploy(fleet, draft)
     return MoveTracker(
         requests={source: draft.deployment.version},

@@ -15,9 +15,15 @@ from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    COMPLETE_NODES,
+    DURATION_PARAM,
+    GlobalOptions,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found, not_found
 from edge.ctl.rollout import drain_status, move_checks
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
 from edge.ctl.waiting import loop, moves, watch
@@ -58,7 +64,7 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @click.argument("name", shell_complete=COMPLETE_NODES)
 @click.argument("labels", nargs=-1, metavar="KEY=VALUE|KEY-...")
 @click.option("--site", help="Label every device of this site instead of NAME.")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def label(
     opts: GlobalOptions, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
@@ -90,8 +96,8 @@ def label(
         warnings = evictions.label_eviction_warnings(fleet, changed)
         for warning in warnings:
             terminal.print_message(f"  warning: {warning}")
-        if warnings and not yes and sys.stdin.isatty():
-            click.confirm("Change the labels anyway?", abort=True, err=True)
+        if warnings:
+            terminal.confirm_or_abort("Change the labels anyway?", is_yes=yes)
         _submit(fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels")
         if is_approval:
             terminal.print_message(f"{name}: also approved the device ({devices[0].id})")
@@ -215,7 +221,7 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
 
 @node.command()
 @node_names_argument
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
@@ -324,7 +330,7 @@ def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
         holder = fleet.ledger.names.get(name, "")
         if fleet.ledger.is_revoked(holder):
             raise not_found(f"cannot find node {name!r}: it was revoked")
-        raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
+        raise node_not_found(name)
     return tuple(known[name] for name in dict.fromkeys(names))
 
 

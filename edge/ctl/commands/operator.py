@@ -22,7 +22,7 @@ from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Operator, RestrictedKey, Scope, Trust, kinds
@@ -68,7 +68,7 @@ operator.add_command(countersign)
     default=trust_chain.OPERATOR_KEY_LIFETIME,
     help="Lifetime of the key (default: 365d).",
 )
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @root_key_option
 @global_options
 def add(  # noqa: PLR0913 - one parameter for each option
@@ -371,11 +371,11 @@ def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
         "  including devices that have never reported or that join later. Older versions\n"
         "  reject all updates to the trusted keys while an operator has --host."
     )
-    if is_yes:
-        return
-    if not sys.stdin.isatty():
-        raise ConfigError("--host needs confirmation: add --yes once hub and devices are upgraded")
-    click.confirm("Are the hub and all devices new enough to support --host?", abort=True, err=True)
+    terminal.require_confirmation(
+        "Are the hub and all devices new enough to support --host?",
+        "--host needs confirmation: add --yes once hub and devices are upgraded",
+        is_yes=is_yes,
+    )
 
 
 def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:

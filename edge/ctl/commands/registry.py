@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from edge import files
-from edge.ctl.commands.secret import prepare_secret_encryption, submit_secrets, yes_option
+from edge.ctl.commands.secret import approve_option, prepare_secret_encryption, submit_secrets
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.home import contexts
@@ -80,7 +80,7 @@ def registry() -> None:
     help="CA certificate for a registry with a private CA.",
 )
 @click.option("--plain-http", is_flag=True, help="Connect without TLS.")
-@yes_option
+@approve_option
 @global_options
 def login(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -126,7 +126,7 @@ def login(  # noqa: PLR0913 - one parameter for each option
 @click.argument("host", type=ParsedParam("registry", _parse_registry))
 @click.argument("place", metavar="[MIRROR]", type=REGISTRY_PATH_PARAM, required=False)
 @click.option("--remove", "is_removal", is_flag=True, help="Remove the mirror.")
-@yes_option
+@approve_option
 @global_options
 def mirror(
     opts: GlobalOptions, *, host: str, place: str | None, is_removal: bool, yes: bool
@@ -187,7 +187,7 @@ def list_registries(opts: GlobalOptions) -> None:
 
 @registry.command()
 @click.argument("host", type=REGISTRY_PATH_PARAM)
-@yes_option
+@approve_option
 @global_options
 def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     """Remove the login for HOST from all devices.

@@ -7,10 +7,15 @@ from msgspec.structs import replace
 
 from edge.ctl.build import hub_images, origins
 from edge.ctl.commands.plan import exit_if_changed
-from edge.ctl.commands.scale import ALLOW_UNPLACED_OPTION, NAME_ARGUMENT
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    DURATION_PARAM,
+    GlobalOptions,
+    allow_unplaced_option,
+    deployment_argument,
+    global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.release import image_lookup, signing
@@ -29,7 +34,7 @@ NOTE_MAX_CHARACTERS = 256
 
 
 @click.command()
-@NAME_ARGUMENT
+@deployment_argument
 @click.argument("tag", required=False)
 @click.option(
     "--upload",
@@ -45,7 +50,7 @@ NOTE_MAX_CHARACTERS = 256
     type=DURATION_PARAM,
     help="How long to wait (default: 120s, or until a staged rollout ends).",
 )
-@ALLOW_UNPLACED_OPTION
+@allow_unplaced_option
 @global_options
 def release(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,

@@ -17,7 +17,13 @@ from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    DURATION_PARAM,
+    GlobalOptions,
+    deployment_argument,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
@@ -28,9 +34,6 @@ from edge.documents import Control, Deployment
 from edge.errors import EdgeError
 from edge.text_utils import replace_unprintable
 
-NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
-YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
-
 
 @click.group()
 def rollout() -> None:
@@ -38,7 +41,7 @@ def rollout() -> None:
 
 
 @rollout.command()
-@NAME_ARGUMENT
+@deployment_argument
 @global_options
 def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout or secret rotation of NAME."""
@@ -60,7 +63,7 @@ def status(opts: GlobalOptions, name: str) -> None:
 
 
 @rollout.command("watch")
-@NAME_ARGUMENT
+@deployment_argument
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait (default: forever).")
 @global_options
 def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None:
@@ -81,8 +84,8 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
 
 
 @rollout.command()
-@NAME_ARGUMENT
-@YES_OPTION
+@deployment_argument
+@yes_option
 @global_options
 def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Pause the rollout of NAME; no more devices are updated."""
@@ -90,8 +93,8 @@ def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 
 
 @rollout.command()
-@NAME_ARGUMENT
-@YES_OPTION
+@deployment_argument
+@yes_option
 @global_options
 def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Resume the paused rollout of NAME, skipping the replicas that failed.
@@ -104,8 +107,8 @@ def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 
 
 @rollout.command()
-@NAME_ARGUMENT
-@YES_OPTION
+@deployment_argument
+@yes_option
 @global_options
 def promote(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Update the next wave of devices now, or switch over a blue-green rollout.
@@ -118,8 +121,8 @@ def promote(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 
 
 @rollout.command()
-@NAME_ARGUMENT
-@YES_OPTION
+@deployment_argument
+@yes_option
 @global_options
 def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Abort the rollout of NAME and roll every device back."""
@@ -127,10 +130,10 @@ def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 
 
 @rollout.command("undo")
-@NAME_ARGUMENT
+@deployment_argument
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
-@YES_OPTION
+@yes_option
 @global_options
 def roll_back(
     opts: GlobalOptions, name: str, *, to: int | None, timeout: float | None, yes: bool
@@ -157,7 +160,7 @@ def roll_back(
 
 
 @rollout.command()
-@NAME_ARGUMENT
+@deployment_argument
 @global_options
 def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""

@@ -3,7 +3,6 @@
 The new revision has no rollback target, so it applies at once, without waves or update windows.
 """
 
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
@@ -20,7 +19,14 @@ from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    DURATION_PARAM,
+    GlobalOptions,
+    allow_unplaced_option,
+    deployment_argument,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import all_at_once, old_revisions, outcome
@@ -33,16 +39,11 @@ from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
 from edge.text_utils import join_truncated
 
-NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 TIMEOUT_OPTION = click.option(
     "--timeout",
     type=DURATION_PARAM,
     default=DEFAULT_TIMEOUT,
     help="How long to wait (default: 120s).",
-)
-YES_OPTION = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-ALLOW_UNPLACED_OPTION = click.option(
-    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
 
 
@@ -64,11 +65,11 @@ class ScaleRequest(Struct, frozen=True, kw_only=True):
 
 
 @click.command()
-@NAME_ARGUMENT
+@deployment_argument
 @click.argument("count", metavar="N", type=click.IntRange(0, REPLICAS_MAX))
 @TIMEOUT_OPTION
-@YES_OPTION
-@ALLOW_UNPLACED_OPTION
+@yes_option
+@allow_unplaced_option
 @global_options
 def scale(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions, name: str, count: int, *, timeout: float, yes: bool, allow_unplaced: bool
@@ -91,9 +92,9 @@ def scale(  # noqa: PLR0913 - one parameter for each option
 
 
 @click.command()
-@NAME_ARGUMENT
+@deployment_argument
 @TIMEOUT_OPTION
-@YES_OPTION
+@yes_option
 @global_options
 def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Stop NAME until `edgectl start` or the next deploy.
@@ -113,10 +114,10 @@ def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
 
 
 @click.command()
-@NAME_ARGUMENT
+@deployment_argument
 @TIMEOUT_OPTION
-@YES_OPTION
-@ALLOW_UNPLACED_OPTION
+@yes_option
+@allow_unplaced_option
 @global_options
 def start(
     opts: GlobalOptions, name: str, *, timeout: float, yes: bool, allow_unplaced: bool
@@ -201,10 +202,8 @@ def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest)
     phase = rollout.phase if rollout and rollout.version == newest.version else ""
     if phase == "done":
         return newest
-    if phase not in rollout_status.ROLLED_BACK_PHASES and (request.verb, request.target) != (
-        "stop",
-        name,
-    ):
+    stops_all = request.verb == "stop" and request.target == name
+    if phase not in rollout_status.ROLLED_BACK_PHASES and not stops_all:
         request.refuse(
             f"the rollout of revision {newest.version} has not finished; let it finish (see "
             f"`edgectl rollout status {name}`), or run `edgectl rollout abort {name}`"
@@ -285,10 +284,7 @@ def _prepare(
         is_dry=request.is_stop,
         is_yes=request.is_yes,
     )
-    fleet.snapshot.refresh()
-    if fleet.snapshot.deployments().get(newest.name) != newest:
-        problem = f"cannot {request.verb} {request.target}: someone changed it meanwhile"
-        raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
+    fleet.snapshot.require_unchanged(newest, f"cannot {request.verb} {request.target}")
     return pipeline.prepare_deploy(fleet, content)
 
 
@@ -300,13 +296,14 @@ def _confirm(draft: PreparedDeploy, base: Deployment, request: ScaleRequest) -> 
         before, after = map(overrides.describe_replicas, (old, new))
         if before != after:
             terminal.print_message(f"{base.name}/{new.name}: {before} → {after}")
-    for note in () if request.is_stop else draft.plan.secrets:
-        terminal.print_message(note)
+    if not request.is_stop:
+        for note in draft.plan.secrets:
+            terminal.print_message(note)
     warnings = list(_side_effects(draft, base))
     for warning in warnings:
         terminal.print_message(f"warning: {warning}")
-    if warnings and not request.is_yes and sys.stdin.isatty():
-        click.confirm(f"{request.verb.capitalize()} it anyway?", abort=True, err=True)
+    if warnings:
+        terminal.confirm_or_abort(f"{request.verb.capitalize()} it anyway?", is_yes=request.is_yes)
 
 
 def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:

@@ -8,7 +8,13 @@ import click
 
 from edge import files, rotation_status
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION_PARAM,
+    GlobalOptions,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import current_revision
@@ -30,7 +36,7 @@ from edge.errors import StoreError
 from edge.registry import access
 from edge.text_utils import join_truncated
 
-yes_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
+approve_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
 
 
 @click.group()
@@ -49,7 +55,7 @@ def secret() -> None:
 )
 @click.option("--wait", is_flag=True, help="Wait until the replicas are healthy with the value.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait; implies --wait.")
-@yes_option
+@approve_option
 @global_options
 def set_secret(  # noqa: PLR0913 - one for each option
     opts: GlobalOptions, *, name: str, source: str, wait: bool, timeout: float | None, yes: bool
@@ -117,7 +123,7 @@ def _wait_for_rotation(
 
 @secret.command()
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
-@yes_option
+@approve_option
 @global_options
 def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     """Approve new devices and send them the secrets that they lack.
@@ -151,7 +157,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
 
 @secret.command()
 @click.argument("name", metavar="DEPLOYMENT/NAME")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Remove a secret's value from the hub and the devices.

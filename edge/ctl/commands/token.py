@@ -16,9 +16,9 @@ from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
 from edge.ctl.hub import http_client
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import not_found
+from edge.ctl.output.exits import node_not_found, not_found
 from edge.documents import Member, Node, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
@@ -62,7 +62,7 @@ def token() -> None:
 @click.option("--approve", is_flag=True, help="Require `edgectl node approve` for new devices.")
 @click.option("--hub", "hubs", multiple=True, help="Hub URL that the devices use; repeatable.")
 @click.option("--replaces", type=NAME_PARAM, help="Revoke and replace this device.")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @click.option(
     "--file", type=click.Path(path_type=Path), help="Write the join file to this new file."
 )
@@ -155,7 +155,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
     if document is None:
         if any((row.name, row.state) == (name, "revoked") for row in fleet.snapshot.nodes()):
             return None
-        raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
+        raise node_not_found(name)
     if not ledger.is_revoked(device):
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
@@ -187,7 +187,7 @@ def list_tokens(opts: GlobalOptions) -> None:
 
 @token.command()
 @click.argument("identity", metavar="ID")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
     """Revoke token ID and every device that joined with it."""

@@ -13,7 +13,7 @@ from edge.ctl.commands.image import RECIPES_OPTION
 from edge.ctl.commands.upgrade_bridge import BridgeOptions, bridge_fleet
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.upgrade import orders, plan, sources, upgrade_file
@@ -31,7 +31,6 @@ from edge.text_utils import join_truncated
 
 GLOBAL_OPTIONS = frozenset({"-o", "--output", "--context", "--log-level"})
 FILE_TYPE = click.Path(exists=True, dir_okay=False, path_type=Path)
-YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
 TIMEOUT_OPTION = click.option(
     "--timeout", type=DURATION_PARAM, help="How long to wait (default: forever)."
 )
@@ -77,7 +76,7 @@ def upgrade() -> None:
 @click.option("--system", help="With --bridge: the system to install, if FILE has several.")
 @RECIPES_OPTION
 @TIMEOUT_OPTION
-@YES_OPTION
+@yes_option
 @global_options
 def start(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -166,7 +165,7 @@ def watch_upgrade(opts: GlobalOptions, timeout: float | None) -> None:
 
 
 @upgrade.command()
-@YES_OPTION
+@yes_option
 @global_options
 def pause(opts: GlobalOptions, *, yes: bool) -> None:
     """Pause the upgrade; devices that are switching finish first."""
@@ -174,7 +173,7 @@ def pause(opts: GlobalOptions, *, yes: bool) -> None:
 
 
 @upgrade.command()
-@YES_OPTION
+@yes_option
 @global_options
 def resume(opts: GlobalOptions, *, yes: bool) -> None:
     """Resume a paused or halted upgrade, skipping the devices that hold it up."""
@@ -182,7 +181,7 @@ def resume(opts: GlobalOptions, *, yes: bool) -> None:
 
 
 @upgrade.command()
-@YES_OPTION
+@yes_option
 @global_options
 def promote(opts: GlobalOptions, *, yes: bool) -> None:
     """Open the next wave now, skipping the devices that hold it up."""
@@ -191,7 +190,7 @@ def promote(opts: GlobalOptions, *, yes: bool) -> None:
 
 @upgrade.command()
 @TIMEOUT_OPTION
-@YES_OPTION
+@yes_option
 @global_options
 def abort(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
     """Return each upgraded device to the release that it ran before.
@@ -203,7 +202,7 @@ def abort(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
 
 @upgrade.command()
 @TIMEOUT_OPTION
-@YES_OPTION
+@yes_option
 @global_options
 def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
     """Roll out the releases of the previous upgrade as a new one; abort if there are none."""

@@ -7,7 +7,7 @@ import click
 
 from edge.ctl.commands.shared import backups
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, data_holders, volumes
@@ -45,7 +45,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Delete an unused volume and its data from one device.
@@ -68,11 +68,12 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             data_holders.find_holders(fleet, wanted, row.node)
         ):
             terminal.print_message("warning: no original is online, so this may be the newest data")
-        if not yes:
-            what = f"{title} ({table.format_volume_size(row)})"
-            if not sys.stdin.isatty():
-                raise CommandExit(ExitCode.FAILURE, f"cannot remove {what}: confirm with --yes")
-            click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
+        what = f"{title} ({table.format_volume_size(row)})"
+        terminal.require_confirmation(
+            f"Permanently delete {what} and its data?",
+            f"cannot remove {what}: confirm with --yes",
+            is_yes=yes,
+        )
         with call_client.open_call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
     terminal.print_message(f"removed {title}")
@@ -137,7 +138,7 @@ def restore(  # noqa: PLR0913 - one for each option
     "--allow-damaged", is_flag=True, help="Accept a copy whose files changed after its last sync."
 )
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def promote(  # noqa: PLR0913 - one for each option
     opts: GlobalOptions,
@@ -181,7 +182,7 @@ def promote(  # noqa: PLR0913 - one for each option
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
-@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@yes_option
 @global_options
 def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
     """Move a replica back to the device where it left a volume behind.

@@ -1,9 +1,7 @@
 """`edgectl volumes promote`: makes a copy the original, and starts its replica there."""
 
-import sys
 from collections.abc import Sequence
 
-import click
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -113,7 +111,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     draft = None
     if workload.failover == "none" and replica.node != node:
         problem = f"cannot promote {request.title} on {node}"
-        draft = reattach.prepare_reassignment(fleet, rows, replica.slot, node, problem)
+        draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
     return PreparedPromotion(
         request=request,
         node=node,
@@ -129,11 +127,8 @@ def confirm(notes: Sequence[str], action: str, *, is_yes: bool) -> None:
     """Print the effects of an action, and raise unless the user agrees."""
     for note in notes:
         terminal.print_message(note)
-    if is_yes:
-        return
-    if not sys.stdin.isatty():
-        raise CommandExit(ExitCode.FAILURE, f"cannot {action}: confirm with --yes")
-    click.confirm(f"{action.capitalize()}?", abort=True, err=True)
+    refusal = f"cannot {action}: confirm with --yes"
+    terminal.require_confirmation(f"{action.capitalize()}?", refusal, is_yes=is_yes)
 
 
 def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:

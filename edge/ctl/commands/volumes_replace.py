@@ -183,7 +183,7 @@ def _prepare(
         tracker.target = node
         notes.append(f"{replica.slot} moves to {node}")
         if unit.owner.failover == "none" or not unit.is_replicated:
-            draft = reattach.prepare_reassignment(fleet, unit.status, replica.slot, node, problem)
+            draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
             notes.append("this deploys a new revision, so one-time jobs run again")
     return PreparedPromotion(
         request=request,

@@ -9,7 +9,11 @@ from edge.ctl.fleet import device_rows, explanations
 from edge.ctl.fleet.explanations import Explanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.missing_labels import MissingLabel, find_missing_labels
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
+from edge.ctl.options import (
+    GlobalOptions,
+    deployment_argument,
+    global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
@@ -17,7 +21,7 @@ from edge.text_utils import replace_unprintable
 
 
 @click.command()
-@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@deployment_argument
 @global_options
 def why(opts: GlobalOptions, name: str) -> None:
     """Explain why NAME runs where it does, or why it does not run.

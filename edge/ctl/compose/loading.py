@@ -129,7 +129,9 @@ def _check_expanded_size(services: Mapping[str, YamlCursor]) -> None:
 
     total = 0
     for at in services.values():
-        for key, field in at.mapping_entries().items() if at.is_map else ():
+        if not at.is_map:
+            continue
+        for key, field in at.mapping_entries().items():
             total += size(field.node) if key in unset_variables.STRICT_KEYS else 0
             if total > MAX_PROJECT_LENGTH:
                 problem = f"aliases expand to more than {MAX_PROJECT_LENGTH} characters"
@@ -157,10 +159,13 @@ def _select_services(
         raise section.error(f"{problem}; the services are {known}")
     services = {name: at for name, at in declared.items() if name not in request.options.without}
     chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
-    for name, at in services.items() if request.options.skips_empty_profiles else ():
-        if (profiles := at.get("profiles")) is not None and not profiles.as_list():
-            del chosen[name]
-            reader.warn(profiles.error(f"{name} is not deployed until the file's error is fixed"))
+    if request.options.skips_empty_profiles:
+        for name, at in services.items():
+            if (profiles := at.get("profiles")) is not None and not profiles.as_list():
+                del chosen[name]
+                reader.warn(
+                    profiles.error(f"{name} is not deployed until the file's error is fixed")
+                )
     if not chosen:
         raise section.error("no service is enabled: select a profile with --profile")
     if len(chosen) > SERVICES_MAX:

@@ -19,7 +19,6 @@ SERVICE = "services.*"
 MAX_MERGE_COST = 2_000_000  # in copied entries; a fraction of a second and about 50 MB
 COLLECTION_COST = 20
 RESET_TAG = "!reset"
-OVERRIDE_TAG = "!override"
 
 
 def _rules(*keys: str) -> frozenset[str]:

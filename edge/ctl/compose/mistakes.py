@@ -31,7 +31,9 @@ def find_mistakes(top: YamlCursor, service: YamlCursor) -> Iterator[Notice]:
     for path, keys in NESTED_KEYS.items():
         valid = keys.split()
         for parent in _select(service, path.split(".")):
-            for key, at in _entries(parent).items() if parent.is_map else ():
+            if not parent.is_map:
+                continue
+            for key, at in _entries(parent).items():
                 if key not in valid and not key.startswith("x-"):
                     advice = _suggest(key, valid) or "remove it"
                     yield Notice(f"warning: the unknown key {key} is ignored; {advice}", at)
@@ -63,8 +65,7 @@ def _undeclared_volumes(service: YamlCursor, volumes: Collection[str]) -> Iterat
 
 
 def _declared(top: YamlCursor, section: str) -> Collection[str]:
-    at = top.get(section)
-    return () if at is None else at.mapping_entries(yaml_parser.MAX_MERGED_ENTRIES).keys()
+    return top.get_or_empty(section).mapping_entries(yaml_parser.MAX_MERGED_ENTRIES).keys()
 
 
 def _select(at: YamlCursor, path: list[str]) -> Iterator[YamlCursor]:

@@ -192,9 +192,10 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     def find_service(self, reference: str) -> str:
         """Return the service that ``NAME``, ``service:NAME`` or ``container:NAME`` means, or ""."""
         kind, _, name = reference.rpartition(":")
-        for service, at in self.services.items() if kind == "container" else ():
-            if (own := at.get("container_name")) is not None and own.text() == name:
-                return service
+        if kind == "container":
+            for service, at in self.services.items():
+                if (own := at.get("container_name")) is not None and own.text() == name:
+                    return service
         return name if name in self.services else ""
 
     def relative_path(self, name: str) -> str:

@@ -7,7 +7,8 @@ from edge.model import ROOT_CAPABILITIES, Resources, Workload
 DEFAULT_PIDS = 4096
 """Enough for databases and JVMs, while a fork bomb cannot fill the device's process table."""
 UNLIMITED_PIDS = 2**22  # the kernel's PID_MAX_LIMIT
-PING_SYSCTL, PING_GROUPS = "net.ipv4.ping_group_range", "0 2147483647"
+PING_SYSCTL = "net.ipv4.ping_group_range"
+PING_GROUPS = "0 2147483647"
 """Docker's setting, which lets every user ping without NET_RAW."""
 CAPABILITIES_OF_0_2 = frozenset({"CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"})
 """The default capabilities of Tutti 0.2.0, which gave them to every user."""

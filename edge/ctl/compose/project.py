@@ -176,8 +176,7 @@ def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
 
 
 def _section(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
-    at = top.get(key)
-    return {} if at is None else at.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
+    return top.get_or_empty(key).mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
 
 
 def _texts(services: Mapping[str, YamlCursor], wanted: Iterable[str]) -> Iterator[str]:
@@ -201,8 +200,7 @@ def _referenced_ports(services: Mapping[str, YamlCursor]) -> dict[str, frozenset
 def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, YamlCursor]]:
     aliases: dict[str, dict[str, YamlCursor]] = {}
     for at in services.values():
-        links = at.get("links")
-        for link in links.items() if links is not None else ():
+        for link in at.get_or_empty("links").items():
             name, _, alias = link.text().partition(":")
             if alias:
                 aliases.setdefault(name, {})[alias] = link
@@ -247,8 +245,9 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     if len(tables) > 1:  # they share folders, and wait for each other
         head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
     head |= {**swarm.head, **project.extension}
-    for item in tables.values() if not head.get("together") else ():
-        item.pop("needs", None)
+    if not head.get("together"):
+        for item in tables.values():
+            item.pop("needs", None)
     is_split = len(tables) > 1 and not head["together"] and "together" not in project.extension
     notices = [*diagnostics.format_notices(tagged)]
     split_notice = (
@@ -308,8 +307,7 @@ def _translate(
 
 def _top_level_extension(top: YamlCursor) -> dict[str, object]:
     """Return the manifest fields in the top-level ``x-edge``."""
-    at = top.get(TUTTI_EXTENSION_KEY)
-    entries = {} if at is None else at.mapping_entries()
+    entries = top.get_or_empty(TUTTI_EXTENSION_KEY).mapping_entries()
     return {key: each.to_python() for key, each in entries.items() if key not in CONVERTER_KEYS}
 
 
@@ -323,8 +321,7 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:
         yield ManifestField(("require", NODE_LABEL), service.project.node, service.at)
-    at = service.fields.get(TUTTI_EXTENSION_KEY)
-    for key, value in at.mapping_entries().items() if at is not None else ():
+    for key, value in service.at.get_or_empty(TUTTI_EXTENSION_KEY).mapping_entries().items():
         if key in CONVERTER_KEYS:
             raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")
         if value.is_map:

@@ -136,9 +136,9 @@ class ReferenceResolver:
         return self._base_files[name, scope]
 
     def _resolve_includes(self, root: MapNode, scope: Scope, trail: tuple[str, ...]) -> MapNode:
-        include = YamlCursor(node=root).get("include")
+        include = YamlCursor(node=root).get_or_empty("include")
         entries = {key: node for key, node in root.entries.items() if key != "include"}
-        for entry in include.as_list() if include is not None else ():
+        for entry in include.as_list():
             included = self._load_included(entry, scope, trail)
             for key in TOP_LEVEL_SECTIONS:
                 theirs = included.get(key)

@@ -59,9 +59,8 @@ def read_rules(top: YamlCursor, folder: str, names: Collection[str]) -> SecretRu
 
 
 def _read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
-    at = top.get("x-edge", key)
     entries = {}
-    for entry in at.as_list() if at is not None else ():
+    for entry in top.get_or_empty("x-edge", key).as_list():
         text = entry.text().strip()
         name = posixpath.normpath(text)
         if not text or name.partition("/")[0] in {"", "..", "~"}:

@@ -35,8 +35,10 @@ from edge.model.folders import Folder, FolderEntry
 from edge.text_utils import join_truncated
 from edge.units import KIB
 
-RESERVED_BYTES, RESERVED_BYTES_PER_WORKLOAD = 8 * KIB, 3 * KIB
-"""Room for what signing adds: the header and rollout waves, and each image's digests and ports."""
+RESERVED_BYTES = 8 * KIB
+"""Room for the header and the rollout waves, which signing adds."""
+RESERVED_BYTES_PER_WORKLOAD = 3 * KIB
+"""Room for an image's digests and ports."""
 TOO_MANY_SECRETS = (
     f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
 )

@@ -19,7 +19,7 @@ from threading import BoundedSemaphore, Lock
 
 from edge.ctl.dashboard import access_control
 from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest, DashboardAuth
-from edge.ctl.hub.api import HTTP_NOT_MODIFIED, HubClient
+from edge.ctl.hub.api import HubClient
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.web import pages
 
@@ -221,7 +221,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         self._respond(status, HTML_CONTENT_TYPE, pages.error_page(title, advice))
 
     def _respond(self, status: int, kind: str, body: bytes, more: Headers = ()) -> None:
-        length = () if status == HTTP_NOT_MODIFIED else (("Content-Length", str(len(body))),)
+        length = () if status == HTTPStatus.NOT_MODIFIED else (("Content-Length", str(len(body))),)
         self._send_headers(status, kind, (*more, *length))
         self.wfile.write(body)
 

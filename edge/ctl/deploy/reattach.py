@@ -14,7 +14,7 @@ from edge.ctl.deploy import pipeline
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.current_revision import CurrentRevision
@@ -33,7 +33,6 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
     name = deployment_of(volume.slot)
     fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)  # scheduling uses their signed labels
     deployment = current_revision.fetch_current(fleet, fleet.snapshot.deployments()[name]).effective
-    rows = fleet.snapshot.status()
     problem = f"cannot reattach {volume.name}"
     users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
     if any(data_moves.replication_settings(deployment, each) for each in users):
@@ -43,12 +42,10 @@ def prepare_volume_reattach(fleet: Fleet, volume: LeftBehindVolume) -> PreparedD
             f" run `edgectl volumes promote {volume.name} --from ID` (see `edgectl volumes`)"
         )
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
-    return prepare_reassignment(fleet, rows, volume.slot, volume.node, problem)
+    return prepare_reassignment(fleet, volume.slot, volume.node, problem)
 
 
-def prepare_reassignment(
-    fleet: Fleet, rows: FleetStatus, slot: str, node: str, problem: str
-) -> PreparedDeploy:
+def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> PreparedDeploy:
     """Return an unsigned revision that assigns a replica to ``node``, and copies no data.
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
@@ -60,7 +57,7 @@ def prepare_reassignment(
         basis = f"the new revision is based on revision {current.version}"
         fleet.ui.print_message(f"revision {newest.version} was rolled back, so {basis}")
     elif not progress.is_done:
-        _require_no_rollout(rows, progress, problem)
+        _require_no_rollout(fleet, progress, problem)
     revision = fleet.store.next_document_version(current.stream)
 
     def add_request(workload: Workload) -> Workload:
@@ -68,8 +65,8 @@ def prepare_reassignment(
             return workload
         return control_labels.with_replica_move_request(workload, slot, node, revision)
 
-    slots = [row.slot for row in rows.replicas if row.deployment == current.name]
-    arriving = _arriving_rows(rows, slots if current.together else [slot], node)
+    slots = [row.slot for row in fleet.snapshot.replicas() if row.deployment == current.name]
+    arriving = _arriving_rows(fleet, slots if current.together else [slot], node)
     draft = _prepare_revision(fleet, arriving, current, add_request)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(Slot(slot)) != node:
@@ -78,17 +75,15 @@ def prepare_reassignment(
     return draft
 
 
-def prepare_data_move(
-    fleet: Fleet, rows: FleetStatus, unit: Sequence[str], node: str
-) -> PreparedDeploy:
+def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedDeploy:
     """Return an unsigned revision that asks a device to move replicas and their data to ``node``.
 
     ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
     """
     current = fleet.snapshot.deployments()[deployment_of(unit[0])]
     problem = f"cannot move {unit[0]} to {node}"
-    _require_no_rollout(rows, current_revision.fetch_current(fleet, current), problem)
-    terms = {row.slot: row.term for row in rows.replicas if row.wanted}
+    _require_no_rollout(fleet, current_revision.fetch_current(fleet, current), problem)
+    terms = {row.slot: row.term for row in fleet.snapshot.replicas() if row.wanted}
 
     def add_requests(workload: Workload) -> Workload:
         for slot in unit if current.together else unit[:1]:
@@ -96,7 +91,7 @@ def prepare_data_move(
                 workload = control_labels.with_move_request(workload, slot, node, terms[slot])
         return workload
 
-    arriving = _arriving_rows(rows, unit, node)
+    arriving = _arriving_rows(fleet, unit, node)
     draft = _prepare_revision(fleet, arriving, current, add_requests)
     for secret, denied in sorted(draft.secret_changes.denied.items()):
         if node in denied:
@@ -105,10 +100,10 @@ def prepare_data_move(
     return draft
 
 
-def _require_no_rollout(rows: FleetStatus, progress: CurrentRevision, problem: str) -> None:
+def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, problem: str) -> None:
     name = progress.newest.name
     revision = progress.newest.version
-    if not any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
+    if not any(r.deployment == name and 0 < r.wanted < revision for r in fleet.snapshot.replicas()):
         return
     state = "is still rolling out"
     advice = f"let it finish (see `edgectl rollout status {name}`)"
@@ -121,8 +116,10 @@ def _require_no_rollout(rows: FleetStatus, progress: CurrentRevision, problem: s
     raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}")
 
 
-def _arriving_rows(rows: FleetStatus, slots: Sequence[str], node: str) -> tuple[ReplicaRow, ...]:
-    return tuple(replace(row, node=node, wanted=0) for row in rows.replicas if row.slot in slots)
+def _arriving_rows(fleet: Fleet, slots: Sequence[str], node: str) -> tuple[ReplicaRow, ...]:
+    return tuple(
+        replace(row, node=node, wanted=0) for row in fleet.snapshot.replicas() if row.slot in slots
+    )
 
 
 def _prepare_revision(

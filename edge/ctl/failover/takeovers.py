@@ -97,7 +97,9 @@ class FailureSimulator:
             takeovers += (
                 PredictedTakeover(slot=s, standby=standby, reasons=reasons) for s in slots
             )
-            for slot in slots if standby else ():
+            if not standby:
+                continue
+            for slot in slots:
                 loads[standby].add(slot, self.site.running[slot].workload)
                 if group := spread_group(slot):
                     counts[group][standby] += 1

@@ -48,7 +48,6 @@ from edge.trust import Ledger, Refused, approvals, grants
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
-# In dependency order: a document comes after those that it relies on.
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
 

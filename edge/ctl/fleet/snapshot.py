@@ -180,6 +180,13 @@ class Snapshot:
             return revision
         raise not_found(f"cannot find deployment {name!r}; see `edgectl get deployments`")
 
+    def require_unchanged(self, newest: Deployment, problem: str) -> None:
+        """Refresh; raise, beginning with ``problem``, if another revision was signed meanwhile."""
+        self.refresh()
+        if self.deployments().get(newest.name) != newest:
+            why = "someone changed it meanwhile; run the command again"
+            raise CommandExit(ExitCode.OVERTAKEN, f"{problem}: {why}")
+
     def unverified_deployment(self, name: str) -> Deployment | None:
         """Return a deployment's newest revision if it is authentic, but was rejected.
 

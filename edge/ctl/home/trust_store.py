@@ -9,6 +9,7 @@ sent, so that none is signed twice.
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 from msgspec import Struct, field
@@ -29,6 +30,8 @@ RELEASES_FILE = "releases.json"
 LOCK_FILE = "memory.lock"
 MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the largest kind
 MAX_VERSIONS_FILE_BYTES = 256 * MIB  # bytes; some million streams
+
+T = TypeVar("T")
 
 
 class SeenVersion(Value, frozen=True):
@@ -167,7 +170,9 @@ class TrustStore(Struct, kw_only=True):
                 files.write(self.folder / TRUST_CHAIN_FILE, b"\n".join(self.chain))
                 self.is_chain_saved = True
             _save_releases(self.folder, self.ledger.releases)
-            content = msgspec.json.encode(_merged(self, _read(self.folder)))
+            content = msgspec.json.encode(
+                _merged(self, _read(self.folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile))
+            )
             files.write(self.folder / DOCUMENT_VERSIONS_FILE, content)
         self.is_saved = True
 
@@ -175,16 +180,17 @@ class TrustStore(Struct, kw_only=True):
 def load_completion_names(folder: Path) -> CompletionNames:
     """Return the cached device and deployment names for shell completion."""
     try:
-        content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
-        return msgspec.json.decode(content or b"{}", type=CompletionNames)
-    except (StoreError, *decoding.DECODE_ERRORS):
+        return _read(folder / COMPLETION_NAMES_FILE, CompletionNames)
+    except StoreError:
         return CompletionNames()
 
 
 def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
-    stored = _read(folder)  # first, because a parallel command writes it last
+    stored = _read(
+        folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile
+    )  # first, because a parallel command writes it last
     content = files.read(folder / TRUST_CHAIN_FILE, at_most=MAX_TRUST_CHAIN_BYTES)
     chain = content.split(b"\n") if content else []  # one envelope on each line
     for data in chain:
@@ -200,7 +206,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
         if stream != "trust":
             ledger.heads[stream] = Head(counter=each.counter, digest=each.digest, scope=each.scope)
     ledger.names.update(stored.names)
-    ledger.releases.update(_read_releases(folder))
+    ledger.releases.update(_read(folder / RELEASES_FILE, dict[str, ReleaseHead]))
     ledger.approvals.update(stored.approvals)
     store = TrustStore(folder=folder, ledger=ledger, chain=chain)
     store.signed.update(stored.signed)
@@ -229,25 +235,17 @@ def _new_names(before: CompletionNames, ledger: Ledger, served: Collection[str])
     return CompletionNames(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
-def _read(folder: Path) -> DocumentVersionsFile:
-    content = files.read(folder / DOCUMENT_VERSIONS_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
+def _read(path: Path, shape: type[T]) -> T:
+    content = files.read(path, at_most=MAX_VERSIONS_FILE_BYTES)
     try:
-        return msgspec.json.decode(content or b"{}", type=DocumentVersionsFile)
+        return msgspec.json.decode(content or b"{}", type=shape)
     except decoding.DECODE_ERRORS as error:
-        raise _damaged(folder / DOCUMENT_VERSIONS_FILE, str(error)) from error
-
-
-def _read_releases(folder: Path) -> dict[str, ReleaseHead]:
-    content = files.read(folder / RELEASES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
-    try:
-        return msgspec.json.decode(content or b"{}", type=dict[str, ReleaseHead])
-    except decoding.DECODE_ERRORS as error:
-        raise _damaged(folder / RELEASES_FILE, str(error)) from error
+        raise _damaged(path, str(error)) from error
 
 
 def _save_releases(folder: Path, seen: Mapping[str, ReleaseHead]) -> None:
     """Remember which revisions were releases, because their grants stay valid for later ones."""
-    stored = _read_releases(folder)
+    stored = _read(folder / RELEASES_FILE, dict[str, ReleaseHead])
     merged = stored | {name: max(each, stored.get(name, each)) for name, each in seen.items()}
     if merged != stored:
         files.write(folder / RELEASES_FILE, msgspec.json.encode(merged))

@@ -6,7 +6,9 @@ context's folder, and logs in again once if the hub rejects the token.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
@@ -41,10 +43,6 @@ from edge.sealing import Signer
 if TYPE_CHECKING:
     from edge.blobs.hub_client import BlobClient
 
-HTTP_OK = 200
-HTTP_NOT_MODIFIED = 304
-HTTP_UNAUTHORISED = 401
-HTTP_NOT_FOUND = 404
 HUB_ERROR_PREFIX = "the hub returned an error: "
 SUBMIT_SUCCESS_RESULTS = frozenset({"accepted", "known"})
 SESSION_EXPIRY_MARGIN = 30.0  # seconds; a token this close to expiry is not used
@@ -135,17 +133,23 @@ class HubClient:
     def get_hub_status(self) -> hub_api.Hubs:
         """Return the hub's instances and storage status; empty if the hub is too old to say."""
         reply = self._get_raw("/v1/hubs")
-        return hub_api.Hubs() if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Hubs)
+        return (
+            hub_api.Hubs() if reply.status == HTTPStatus.NOT_FOUND else _decode(reply, hub_api.Hubs)
+        )
 
     def get_image_store(self) -> ImageStore:
         """Return the hub's images and its room for more; empty if the hub is too old for images."""
         reply = self._get_raw("/v1/images")
-        return ImageStore() if reply.status == HTTP_NOT_FOUND else _decode(reply, ImageStore)
+        return ImageStore() if reply.status == HTTPStatus.NOT_FOUND else _decode(reply, ImageStore)
 
     def list_device_packages(self) -> tuple[str, ...]:
         """Return the edge-node packages that the hub offers for download, if any."""
         reply = self._connection.get("/v1/packages")
-        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Packages).packages
+        return (
+            ()
+            if reply.status == HTTPStatus.NOT_FOUND
+            else _decode(reply, hub_api.Packages).packages
+        )
 
     def download_device_package(self, name: str) -> bytes:
         """Return an edge-node package; the caller must check its digest."""
@@ -169,7 +173,11 @@ class HubClient:
     def get_restricted_keys(self) -> tuple[bytes, ...]:
         """Return the signed list of deploy keys and read-only operators, if there is one."""
         reply = self._connection.get("/v1/restricted-keys")
-        return () if reply.status == HTTP_NOT_FOUND else envelope.unbundle(_require_ok(reply).body)
+        return (
+            ()
+            if reply.status == HTTPStatus.NOT_FOUND
+            else envelope.unbundle(_require_ok(reply).body)
+        )
 
     def submit_signed_documents(
         self, sealed: Iterable[bytes], code: str = "", keys: str = ""
@@ -294,9 +302,8 @@ class HubClient:
         """Yield the audit log of the fleet or of one deployment, oldest first."""
         after = 0
         for _ in range(PAGES_MAX):
-            reply = self._get_raw(f"/v1/audit?after={after}&deployment={quote(deployment)}")
-            if reply.status == HTTP_NOT_FOUND:
-                raise _too_old("the audit log")
+            with _explain_missing_route("the audit log"):
+                reply = self._get(f"/v1/audit?after={after}&deployment={quote(deployment)}")
             if not (items := _decode(reply, AuditPage).items):
                 return
             yield from items
@@ -315,22 +322,14 @@ class HubClient:
 
     def list_alerts_if_changed(self, etag: str, wait: float) -> Polled[Alerts]:
         """Return the alerts and their ETag, None if nothing changed."""
-        try:
+        with _explain_missing_route("alerts"):
             alerts, etag = self._long_poll("/v1/alerts", Alerts, etag, wait)
-        except RequestError as error:
-            if error.status != HTTP_NOT_FOUND:
-                raise
-            raise _too_old("alerts") from error
         return (legacy_status.translate_alerts(alerts) if alerts else None), etag
 
     def get_upgrade_progress(self, etag: str = "", wait: float = 0.0) -> Polled[UpgradeProgress]:
         """Return the progress of the newest upgrade and its ETag, None if nothing changed."""
-        try:
+        with _explain_missing_route("upgrades"):
             return self._long_poll("/v1/upgrade", UpgradeProgress, etag, wait)
-        except RequestError as error:
-            if error.status != HTTP_NOT_FOUND:
-                raise
-            raise _too_old("upgrades") from error
 
     def list_join_tokens(self) -> tuple[VoucherRow, ...]:
         """Return every join token on the hub, including those that this machine distrusts."""
@@ -342,9 +341,8 @@ class HubClient:
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
         after = ""
         for _ in range(PAGES_MAX):
-            reply = self._get_raw(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
-            if reply.status == HTTP_NOT_FOUND:
-                raise _too_old("metrics")
+            with _explain_missing_route("metrics"):
+                reply = self._get(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
             page = _decode(reply, Figures)
             rows += page.nodes
             after = page.next
@@ -366,22 +364,21 @@ class HubClient:
         path = "/v1/broker/checks"
         signed = self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
-        if reply.status == HTTP_NOT_FOUND:
-            raise _too_old("broker checks")
-        return _decode(reply, BrokerChecks).checks
+        with _explain_missing_route("broker checks"):
+            return _decode(reply, BrokerChecks).checks
 
     def page(self, path: str, tag: str = "") -> HttpReply:
         """Fetch a dashboard page or asset; the reply is 304 if its ETag is still ``tag``."""
         reply = self._get_raw(path, {"If-None-Match": tag} if tag else {})
         is_page = reply.headers.get("content-type", "").startswith("text/html")
-        return reply if is_page or reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
+        return reply if is_page or reply.status == HTTPStatus.NOT_MODIFIED else _require_ok(reply)
 
     def stream_dashboard_events(self, path: str) -> Iterator[bytes]:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         open_stream = partial(self._connection.stream, path, idle_timeout=STREAM_IDLE_TIMEOUT)
         reply, chunks = open_stream(self._auth_header())
-        if reply.status == HTTP_UNAUTHORISED:
+        if reply.status == HTTPStatus.UNAUTHORIZED:
             self._token = self._log_in()
             reply, chunks = open_stream(self._auth_header())
         _require_ok(reply)
@@ -401,9 +398,8 @@ class HubClient:
 
     def list_mqtt_certificates(self) -> tuple[CertificateRow, ...]:
         """Return the read-only MQTT certificates, with those that expired unrenewed."""
-        reply = self._get_raw("/v1/certificates")
-        if reply.status == HTTP_NOT_FOUND:
-            raise _too_old("MQTT certificates")
+        with _explain_missing_route("MQTT certificates"):
+            reply = self._get("/v1/certificates")
         listed = _decode(reply, Certificates)
         return (*listed.certificates, *listed.expired)
 
@@ -415,7 +411,7 @@ class HubClient:
     def revoked_integrations(self) -> tuple[str, ...]:
         """Return the enabled integrations whose token the hub refuses."""
         reply = self._get_raw("/v1/integrations/revoked")
-        is_older_hub = reply.status == HTTP_NOT_FOUND
+        is_older_hub = reply.status == HTTPStatus.NOT_FOUND
         return () if is_older_hub else _decode(reply, RevokedIntegrations).names
 
     def export_site(self, site: str) -> SiteExport:
@@ -429,7 +425,7 @@ class HubClient:
 
     def _post_for_bundle(self, path: str, body: bytes, model: type[ResponseT]) -> ResponseT:
         reply = self._authenticated(lambda auth: self._connection.post(path, body, auth))
-        if reply.status == HTTP_NOT_FOUND and b"404: Not Found" in reply.body:
+        if reply.status == HTTPStatus.NOT_FOUND and b"404: Not Found" in reply.body:
             raise _too_old("offline bundles")
         return _decode(reply, model)
 
@@ -457,14 +453,14 @@ class HubClient:
         headers = {"If-None-Match": etag} if etag else {}
         query = f"{'&' if '?' in path else '?'}wait={wait:g}" if wait else ""
         reply = self._get(f"{path}{query}", headers, wait)
-        if reply.status == HTTP_NOT_MODIFIED:
+        if reply.status == HTTPStatus.NOT_MODIFIED:
             return None, etag
         return _decode(reply, model), reply.headers.get("etag", "")
 
     def _get(self, path: str, headers: Headers | None = None, wait: float = 0.0) -> HttpReply:
         """Send an authenticated GET; raise `RequestError` if it is rejected."""
         reply = self._get_raw(path, headers, wait)
-        return reply if reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
+        return reply if reply.status == HTTPStatus.NOT_MODIFIED else _require_ok(reply)
 
     def _get_raw(self, path: str, headers: Headers | None = None, wait: float = 0.0) -> HttpReply:
         """Send an authenticated GET, and return the reply whatever its status."""
@@ -476,7 +472,7 @@ class HubClient:
         """Send a request with the session token; on HTTP 401, log in again and retry once."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply = request(self._auth_header())
-        if reply.status == HTTP_UNAUTHORISED:
+        if reply.status == HTTPStatus.UNAUTHORIZED:
             self._token = self._log_in()
             reply = request(self._auth_header())
         return reply
@@ -534,10 +530,8 @@ def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 def _results(reply: HttpReply) -> tuple[Result, ...]:
     """Parse the hub's result for each submitted document; raise if one was rejected."""
-    try:
-        results = msgspec.json.decode(reply.body, type=Results).results
-    except decoding.DECODE_ERRORS:
-        results = ()
+    response = decoding.try_decode(reply.body, Results)
+    results = response.results if response else ()
     last = results[-1] if results else None
     if last is not None and last.result not in SUBMIT_SUCCESS_RESULTS:
         subject = last.stream or last.kind or "a document"
@@ -548,17 +542,27 @@ def _results(reply: HttpReply) -> tuple[Result, ...]:
 
 
 def _require_ok(reply: HttpReply) -> HttpReply:
-    if reply.status == HTTP_OK:
+    if reply.status == HTTPStatus.OK:
         return reply
-    try:
-        failure = msgspec.json.decode(reply.body, type=Error).error
-        reason = failure.reason
-        problem = failure.problem
-    except decoding.DECODE_ERRORS:
+    if failure := decoding.try_decode(reply.body, Error):
+        reason = failure.error.reason
+        problem = failure.error.problem
+    else:
         reason = "refused"
         problem = f"HTTP status {reply.status}"
     prefix = "" if problem.startswith("there is no ") else HUB_ERROR_PREFIX
     raise RequestError(reply.status, reason, prefix + problem)
+
+
+@contextmanager
+def _explain_missing_route(what: str) -> Iterator[None]:
+    """Explain a 404 from a route that older hubs lack."""
+    try:
+        yield
+    except RequestError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        raise _too_old(what) from error
 
 
 def _too_old(what: str) -> ConfigError:

@@ -215,7 +215,8 @@ class HubConnection:
         if time.monotonic() - background._used_at > PREFETCH_MAX_AGE:  # noqa: SLF001 - ours
             background.close()
             return
-        self._inner, self._used_at = background._inner, background._used_at  # noqa: SLF001
+        self._inner = background._inner  # noqa: SLF001
+        self._used_at = background._used_at  # noqa: SLF001
         self._prefetched = prefetch.replies
 
     def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:

@@ -86,7 +86,8 @@ class LogReader:
 
     def _read(self) -> None:
         request = structs.replace(self._request, after=dict(self._lines.marks))
-        self._stream, decoder = self._call(self._target, request), LogStreamDecoder()
+        self._stream = self._call(self._target, request)
+        decoder = LogStreamDecoder()
         try:
             while (content := self._stream.take()) is not None:
                 for message in decoder.feed(content):

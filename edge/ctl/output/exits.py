@@ -91,3 +91,8 @@ def help_epilog() -> str:
     """Return the line of `edgectl --help` that lists the exit codes."""
     codes = ", ".join(f"{code.value} {text}" for code, text in EXIT_CODE_DESCRIPTIONS.items())
     return f"Exit codes: {codes}."
+
+
+def node_not_found(name: str) -> CommandExit:
+    """Return the error for an unknown device name."""
+    return not_found(f"cannot find node {name!r}; see `edgectl get nodes`")

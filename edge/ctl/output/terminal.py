@@ -8,7 +8,7 @@ import sys
 
 import click
 
-from edge.errors import StoreError
+from edge.errors import ConfigError, StoreError
 from edge.text_utils import replace_unprintable
 
 
@@ -67,3 +67,10 @@ def confirm_or_abort(question: str, *, is_yes: bool) -> None:
     """End the command if the user declines. A script is not asked."""
     if not is_yes and is_interactive():
         click.confirm(question, abort=True, err=True)
+
+
+def require_confirmation(question: str, refusal: str, *, is_yes: bool) -> None:
+    """Like `confirm_or_abort`, but a script without ``--yes`` fails with ``refusal``."""
+    if not (is_yes or is_interactive()):
+        raise ConfigError(refusal)
+    confirm_or_abort(question, is_yes=is_yes)

@@ -49,8 +49,9 @@ def format_manifest(content: Mapping[str, object]) -> str:
     plain = {name: each for name, each in head.items() if not isinstance(each, Mapping)}
     output = [*table_lines(plain)]
     workloads = content.get("workload")
-    for name, table in workloads.items() if isinstance(workloads, Mapping) else ():
-        output += ["", f"[workload.{name}]", *table_lines(table)]
+    if isinstance(workloads, Mapping):
+        for name, table in workloads.items():
+            output += ["", f"[workload.{name}]", *table_lines(table)]
     for name, table in head.items():
         if isinstance(table, Mapping):
             output += ["", f"[{name}]", *table_lines(table)]

@@ -28,8 +28,9 @@ PREFERRED_CPU_VARIANTS = {"arm64": ("v8", "")}
 """Architecture → CPU variants in Podman's order of preference. By default it prefers none."""
 LOWEST_RANK = 9
 """The sort rank of an image index entry that Podman picks only as a last resort."""
-PORT_MAX, MAX_SERVICE_PORTS = 65535, 128
-"""The highest port number, and how many ports a workload may serve."""
+PORT_MAX = 65535
+MAX_SERVICE_PORTS = 128
+"""How many ports a workload may serve."""
 DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}")
 T = TypeVar("T", bound=msgspec.Struct)
 

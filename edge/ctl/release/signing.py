@@ -94,10 +94,7 @@ def submit_as_operator(
         apply_rollout=apply_rollout,
         is_forced=True,
     )
-    fleet.snapshot.refresh()
-    if fleet.snapshot.deployments().get(newest.name) != newest:
-        problem = f"cannot sign {newest.name}: someone changed it meanwhile"
-        raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
+    fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
     draft = pipeline.prepare_deploy(fleet, request)
     submission.check_schedulable(draft, allow_unplaced=not images)
     submission.sign_and_submit_deploy(fleet, draft)

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
-import msgspec
 from msgspec import Struct
 
 from edge import decoding
@@ -83,8 +82,7 @@ def query_devices_in_parallel(
 def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
     try:
         with call_client.open_call(fleet, name, call, body) as stream:
-            return msgspec.json.decode(stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT))
+            response = stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT)
     except TimeoutError as error:
         raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error
-    except decoding.DECODE_ERRORS as error:
-        raise WireError(f"cannot parse the response: {error}") from error
+    return decoding.decode(response, object, "cannot parse the response")

@@ -21,8 +21,9 @@ from edge.remote.frames import RemoteCallFrame
 from edge.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
-FIRST_KEEPALIVE_DELAY, KEEPALIVE_INTERVAL = 5.0, 45.0
-"""Seconds until a remote call's first keepalive, and between later ones.
+FIRST_KEEPALIVE_DELAY = 5.0  # seconds
+KEEPALIVE_INTERVAL = 45.0
+"""Seconds between the keepalives of a remote call.
 
 A device ends a call after 150 s without a keepalive. If the device no longer knows the call, it
 says so in reply to a keepalive.

@@ -9,7 +9,7 @@ from edge import rollout_status
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.rollout import old_revisions
+from edge.ctl.rollout import old_revisions, outcome
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
 
@@ -36,7 +36,7 @@ class CurrentRevision(Struct, frozen=True, kw_only=True):
 
 def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
     """Ask the hub how the rollout of a verified revision went."""
-    if newest.rollout is None or not newest.fallback:
+    if not outcome.has_staged_rollout(newest):
         return CurrentRevision(newest=newest, effective=newest)
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
     effective = newest

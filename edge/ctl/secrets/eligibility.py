@@ -52,9 +52,11 @@ class SecretEligibility(Struct, kw_only=True):
         """Ask the user to approve new devices that would get these secrets."""
         scope = deployment.scope
         new = {d.id for d in self.members.values() if self.needs_approval(d, scope)}
+        if not new:  # computing recipients is slow
+            return
         unapproved = {
             device.id: device
-            for name in (names if new else ())  # computing recipients is slow
+            for name in names
             for device in self.devices_receiving_secret(deployment, name)
             if device.id in new
         }

@@ -6,7 +6,6 @@ root file system against the signed digest, and runs `node.upgrade.bridge` from 
 
 import json
 from collections.abc import Collection
-from contextlib import suppress
 from typing import Literal
 
 import msgspec
@@ -135,7 +134,5 @@ def parse_status(output: str) -> DeviceStatus:
     if output.count(SEPARATOR) < 2:  # noqa: PLR2004 - three sections
         raise WireError(f"the status job failed: {' '.join(output.split())}")
     paths, content, log = output.split(SEPARATOR, 2)
-    record = Record()
-    with suppress(*decoding.DECODE_ERRORS):
-        record = msgspec.json.decode(content, type=Record)
+    record = decoding.try_decode(content, Record) or Record()
     return DeviceStatus(frozenset(paths.splitlines()), record, tuple(log.splitlines()))

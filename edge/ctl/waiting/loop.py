@@ -5,6 +5,7 @@ No operation depends on the command that waits for it.
 
 import time
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from typing import Generic
 
 from msgspec import Struct
@@ -20,7 +21,6 @@ LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
 POLL_INTERVAL = 1.0  # seconds, after an error or without long polling
 TIMEOUT_LINES_SHOWN = 10  # the status lists unhealthy replicas first
-HTTP_SERVER_ERROR = 500
 EXIT_CODES = {"failed": ExitCode.ROLLOUT_FAILED, "superseded": ExitCode.OVERTAKEN}
 
 
@@ -128,5 +128,5 @@ def _timed_out(operation: Operation[Rows], limit: float, lines: Sequence[str]) -
 
 def _is_hub_unavailable(error: EdgeError) -> bool:
     if isinstance(error, RequestError):
-        return error.status >= HTTP_SERVER_ERROR
+        return error.status >= HTTPStatus.INTERNAL_SERVER_ERROR
     return isinstance(error, Unreachable)

@@ -103,7 +103,8 @@ class WatchSession:
             self._handle_messages([e for e in worker.poll() if isinstance(e, Accepted)])
 
     def _start_deploy(self) -> None:
-        self._due_at, self._began_at_ns = None, time.time_ns()
+        self._due_at = None
+        self._began_at_ns = time.time_ns()
         deploy = partial(steps.deploy_once, self._options, is_confirmed=bool(self._name))
         self._deploy = Worker(deploy)
 
@@ -147,7 +148,9 @@ class WatchSession:
         """Watch other files, without missing an edit that was made since the deploy began."""
         if watched == self._sources:
             return
-        old, self._sources, self._snapshot = self._snapshot, watched, sources.take_snapshot(watched)
+        old = self._snapshot
+        self._sources = watched
+        self._snapshot = sources.take_snapshot(watched)
         during = range(self._began_at_ns, time.time_ns())
         changed = [
             path

@@ -174,6 +174,10 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             return None
         return entry.get(*nested) if nested else entry
 
+    def get_or_empty(self, key: str, *nested: str) -> "YamlCursor":
+        """Like `get`, but an absent entry is an empty node, which has no text, items or entries."""
+        return self.get(key, *nested) or self.child(ScalarNode(text="", is_plain=True), key)
+
     def text(self) -> str:
         """Return a scalar's text; raise for other nodes or failed interpolation."""
         if not isinstance(self.node, ScalarNode):

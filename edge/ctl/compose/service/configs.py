@@ -131,8 +131,8 @@ def _is_private(project: ComposeProject, file: YamlCursor) -> bool:
 def _permissions(path: str, at: YamlCursor, *, has_default: bool) -> Iterator[Translation]:
     """Yield the ``mode``, ``uid`` and ``gid`` of a config or secret, or Compose's defaults."""
     table: dict[str, object] = {}
-    for key in ("mode", "uid", "gid") if at.is_map else ():
-        if (value := at.get(key)) is None:
+    for key in ("mode", "uid", "gid"):
+        if not at.is_map or (value := at.get(key)) is None:
             continue
         number = _number(value, is_mode=key == "mode")
         if number is None:
@@ -162,7 +162,7 @@ def _number(at: YamlCursor, *, is_mode: bool) -> int | None:
 
 def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, YamlCursor]]:
     """Yield name, target path and position of each config or secret reference."""
-    for entry in service.fields[key].items() if key in service.fields else ():
+    for entry in service.at.get_or_empty(key).items():
         if entry.is_scalar:
             yield entry.text(), entry.text(), entry
             continue

@@ -48,8 +48,7 @@ def read_variables(
     """Return a service's variables with their origins, and the entries that have no value."""
     own: dict[str, tuple[str, YamlCursor]] = {}
     unset: dict[str, YamlCursor] = {}
-    table = service.fields.get("environment")
-    for name, entry in read_key_value_pairs(table).items() if table is not None else ():
+    for name, entry in read_key_value_pairs(service.at.get_or_empty("environment")).items():
         value = entry_value(name, entry, service.project.sources.scopes[entry.node.file].values)
         if value is None:
             unset[name] = entry
@@ -72,13 +71,13 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
             template = item.node.text
             error = item.node.interpolation_error
         name, equals, text = (template or item.text()).partition("=")
+        unset = item.node.unset_variables if isinstance(item.node, ScalarNode) else ()
         node = ScalarNode(
             text=text,
             is_plain=not equals,
             variables=interpolated_names(item) if equals else (),
             unset_variables=tuple(
-                replace(each, offset=max(0, each.offset - len(name) - 1))
-                for each in (item.node.unset_variables if isinstance(item.node, ScalarNode) else ())
+                replace(each, offset=max(0, each.offset - len(name) - 1)) for each in unset
             ),
             interpolation_error=error,
             file=item.node.file,

@@ -111,8 +111,7 @@ def check_and_list_ignored_keys(service: ComposeService) -> Iterator[Translation
 
 def _ignored_deploy_keys(service: ComposeService) -> Iterator[IgnoredKey]:
     """Yield the keys under ``deploy`` other than replicas and limits."""
-    deploy = service.fields.get("deploy")
-    for key, at in deploy.mapping_entries().items() if deploy is not None else ():
+    for key, at in service.at.get_or_empty("deploy").mapping_entries().items():
         if key not in TRANSLATED_DEPLOY_KEYS and not key.startswith("x-"):
             yield IgnoredKey(f"deploy.{key}", at)
         elif key == "resources" and (reserved := at.get("reservations")) is not None:

@@ -29,13 +29,12 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
     yield from _replicas(service)
     yield from _security(service)
     yield from _sysctls(service)
-    fields = service.fields
-    for entry in fields["devices"].items() if "devices" in fields else ():
+    for entry in service.at.get_or_empty("devices").items():
         yield ManifestField.list_item("devices", _device(entry), entry)
-    for entry in fields["group_add"].items() if "group_add" in fields else ():
+    for entry in service.at.get_or_empty("group_add").items():
         text = entry.text()
         yield ManifestField.list_item("groups", int(text) if text.isdecimal() else text, entry)
-    for name, at in fields["ulimits"].mapping_entries().items() if "ulimits" in fields else ():
+    for name, at in service.at.get_or_empty("ulimits").mapping_entries().items():
         yield ManifestField(("ulimits", name), _ulimit(at), at)
 
 
@@ -61,8 +60,7 @@ def _sysctls(service: ComposeService) -> Iterator[Translation]:
 
 def _resources(service: ComposeService) -> Iterator[Translation]:
     """Yield resource limits, from `deploy` or the equivalent legacy keys."""
-    limits = service.get("deploy", "resources", "limits")
-    values = limits.mapping_entries() if limits is not None else {}
+    values = service.at.get_or_empty("deploy", "resources", "limits").mapping_entries()
     memory = values.get("memory") or service.fields.get("mem_limit")
     cpus = values.get("cpus") or service.fields.get("cpus")
     pids = values.get("pids") or service.fields.get("pids_limit")

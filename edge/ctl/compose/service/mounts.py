@@ -37,8 +37,7 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
 def bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeMount]]:
     """Yield each bind mount with its service's name."""
     for service, at in services.items():
-        volumes = at.get("volumes")
-        for entry in volumes.items() if volumes is not None else ():
+        for entry in at.get_or_empty("volumes").items():
             with suppress(ManifestError):  # `translate` reports the error
                 if (mount := parse_mount(service, entry)).has_host_path_source:
                     yield service, mount

@@ -72,7 +72,9 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
     elif external and is_external:
         name = _text(external, "name") or _text(definition, "name") or key
         yield from _external_notices(service, name, external)
-    for field in ("ipv4_address", "ipv6_address") if entry is not service.at else ():
+    if entry is service.at:
+        return
+    for field in ("ipv4_address", "ipv6_address"):
         if address := _text(entry, field):
             text = f"does not get the fixed address {address}: use the name {service.name} in other"
             advice = f"services; for clients on the LAN, {PUBLISH_ADVICE}"

@@ -13,7 +13,8 @@ JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
 """Values of Compose's ``restart`` that allow a service to be run as a one-off job."""
 LONG_RUNNING_SERVICE_KEYS = ("ports", "expose", "healthcheck")
 """Keys that mark a service as a long-running server."""
-DEFAULT_JOB_RETRIES, MAX_JOB_RETRIES = 10, 100
+MAX_JOB_RETRIES = 100
+DEFAULT_JOB_RETRIES = 10
 """Retries of a failed job. Compose retries forever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
 """The time limit for a Compose service that runs as a one-off job. Compose itself has none."""

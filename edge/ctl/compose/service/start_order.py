@@ -29,8 +29,7 @@ def read_dependencies(
         for name, at in services.items()
     }
     for name, at in services.items():
-        links = at.get("links")
-        for link in links.items() if links is not None else ():
+        for link in at.get_or_empty("links").items():
             other = link.text().partition(":")[0]
             if other in services and other not in graph[name]:
                 graph[name][other] = ServiceDependency(condition=STARTED, is_link=True, at=link)

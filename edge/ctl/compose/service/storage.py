@@ -25,7 +25,7 @@ def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     fields = service.fields
     for entry in service.get_list("volumes_from"):
         yield from _volumes_from(service, entry)
-    for entry in fields["volumes"].items() if "volumes" in fields else ():
+    for entry in service.at.get_or_empty("volumes").items():
         if entry.is_map and mounts.mount_type(entry) == "tmpfs":
             yield _tmpfs_volume(entry)
         else:

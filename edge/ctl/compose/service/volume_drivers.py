@@ -24,12 +24,12 @@ _SHARE = re.compile(r"(?://(?P<smb>[\w.-]+)|(?P<nfs>[\w.-]*):?)(?P<path>/[^:]*)"
 
 def has_driver(declared: YamlCursor) -> bool:
     """Return whether a top-level volume is anything but an ordinary local volume."""
-    return _text(declared, "driver") not in DEFAULT_DRIVERS or bool(_options(declared))
+    return declared.get_or_empty("driver").text() not in DEFAULT_DRIVERS or bool(_options(declared))
 
 
 def translate_driver_volume(mount: ComposeMount, declared: YamlCursor) -> Iterator[Translation]:
     """Yield the host path or tmpfs that stands for a volume; raise if there is none."""
-    driver = _text(declared, "driver")
+    driver = declared.get_or_empty("driver").text()
     options = _options(declared)
     kind = options.get("type", "")
     device = options.get("device", "")
@@ -52,14 +52,8 @@ def translate_driver_volume(mount: ComposeMount, declared: YamlCursor) -> Iterat
         raise at.error(f"{problem}: {advice}; or remove this key to use a local volume")
 
 
-def _text(at: YamlCursor, key: str) -> str:
-    value = at.get(key)
-    return "" if value is None else value.text()
-
-
 def _options(declared: YamlCursor) -> dict[str, str]:
-    at = declared.get("driver_opts")
-    entries = {} if at is None else at.mapping_entries()
+    entries = declared.get_or_empty("driver_opts").mapping_entries()
     return {key: each.text() for key, each in entries.items() if each.is_scalar}
 
 

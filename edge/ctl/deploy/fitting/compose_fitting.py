@@ -3,7 +3,7 @@
 The converter sees only the file. What it adds by itself must not get a deploy refused.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -53,15 +53,21 @@ def fit_workloads(
     workloads: Sequence[Workload], fleet: FleetState
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads to deploy, and one ``web, db: …`` warning for each kind of change."""
-    fitted = []
+    return collect_warnings(_fit_privileges(each, fleet) for each in workloads)
+
+
+def collect_warnings(
+    results: Iterable[tuple[Workload, Iterable[str]]],
+) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
+    """Return the workloads, and each distinct warning once, after the names that it applies to."""
+    workloads = []
     names_by_warning: dict[str, list[str]] = {}
-    for original in workloads:
-        workload, warnings = _fit_privileges(original, fleet)
-        fitted.append(workload)
+    for workload, warnings in results:
+        workloads.append(workload)
         for warning in filter(None, warnings):
             names_by_warning.setdefault(warning, []).append(workload.name)
     lines = (f"{join_truncated(names)}: {text}" for text, names in names_by_warning.items())
-    return tuple(fitted), tuple(lines)
+    return tuple(workloads), tuple(lines)
 
 
 def _fit_privileges(workload: Workload, fleet: FleetState) -> tuple[Workload, list[str]]:

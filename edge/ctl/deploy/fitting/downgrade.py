@@ -13,6 +13,7 @@ from edge import placement, secret_files
 from edge.ctl.build import hub_images
 from edge.ctl.compose import privileges
 from edge.ctl.deploy.fitting import mount_downgrade
+from edge.ctl.deploy.fitting.compose_fitting import collect_warnings
 from edge.documents import schemas
 from edge.errors import ConfigError
 from edge.model import Workload
@@ -110,16 +111,14 @@ def downgrade_workloads(
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads as 0.2.0 can read them, and one ``web, db: …`` line for each loss."""
     downgraded = []
-    names_by_loss: dict[str, list[str]] = {}
     for original in workloads:
         workload = original
+        losses = []
         for step in steps:
             workload, loss = step(workload)
-            if loss:
-                names_by_loss.setdefault(loss, []).append(workload.name)
-        downgraded.append(workload)
-    losses = (f"{join_truncated(names)}: {loss}" for loss, names in names_by_loss.items())
-    return tuple(downgraded), tuple(losses)
+            losses.append(loss)
+        downgraded.append((workload, losses))
+    return collect_warnings(downgraded)
 
 
 def is_forced(environment: Mapping[str, str]) -> bool:

@@ -15,22 +15,19 @@ from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 
 
-def with_released_images(fleet: Fleet, request: DeployRequest) -> tuple[StepResult, str]:
-    """Return a request that does not undo releases.
-
-    An unverified release cannot be kept. The second result then explains that, and is otherwise "".
-    """
+def with_released_images(fleet: Fleet, request: DeployRequest) -> StepResult:
+    """Return a request that does not undo releases. An unverified release cannot be kept."""
     rejected = fleet.snapshot.unverified_deployment(request.name)
     newest = fleet.snapshot.newest_revision(request.name)
     if newest is None or not newest.origins or request.is_as_written:
-        return (request, ()), ""
+        return request, ()
     if rejected is None:
         with suppress(TrustError):  # it was rolled back to an unverified revision
             running = current_revision.fetch_current(fleet, newest).effective
-            return _keep_images(request, running), ""
+            return _keep_images(request, running)
     running = _fetch_running_unverified(fleet, newest)
     problem = unverified.released_images_problem(running, request.workloads, request.origins)
-    return (request, ()), problem
+    return request, request.refuse_unless_dry(problem)
 
 
 def _fetch_running_unverified(fleet: Fleet, newest: Deployment) -> Deployment:

@@ -23,7 +23,6 @@ from edge.ctl.deploy.revisions import unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import eligibility, handover
-from edge.errors import TrustError
 from edge.names import workload_of
 from edge.secret_files import SECRET_FILES_FEATURE
 
@@ -36,8 +35,8 @@ def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
     from edge.ctl.deploy.fitting import released_images  # most manifests have no deploy keys
 
     removed_keys = released_images.check_deploy_keys(fleet, request)
-    (request, kept), problem = released_images.with_released_images(fleet, request)
-    return request, (*removed_keys, *kept, *_refuse_unless_dry(request, problem))
+    request, notices = released_images.with_released_images(fleet, request)
+    return request, (*removed_keys, *notices)
 
 
 def check_unverified_scope(request: DeployRequest, fleet: Fleet) -> StepResult:
@@ -46,14 +45,7 @@ def check_unverified_scope(request: DeployRequest, fleet: Fleet) -> StepResult:
     if not rejected or fleet.requested_scope is not None or fleet.local_operator.scope.name:
         return request, ()
     scope = fleet.deployment_permission_scope(request.name)
-    return request, _refuse_unless_dry(request, unverified.scope_problem(rejected, scope))
-
-
-def _refuse_unless_dry(request: DeployRequest, problem: str) -> list[DeployNotice]:
-    """Raise for a problem; a dry run warns instead, so that the user can review the changes."""
-    if problem and not request.is_dry:
-        raise TrustError("not-authorised", f"cannot deploy {request.name}: {problem}")
-    return [DeployNotice(problem, "plan-warning")] if problem else []
+    return request, request.refuse_unless_dry(unverified.scope_problem(rejected, scope))
 
 
 def fit_compose_defaults(

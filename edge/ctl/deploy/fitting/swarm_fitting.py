@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from edge.ctl.compose.selection import NODE_LABEL
-from edge.ctl.deploy.fitting.compose_fitting import FleetState
+from edge.ctl.deploy.fitting.compose_fitting import FleetState, collect_warnings
 from edge.documents import Deployment
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Port, Workload
@@ -29,7 +29,6 @@ def fit_placements(
 ) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
     """Return the workloads to deploy, and a warning for each setting that was dropped."""
     fitted = []
-    names_by_warning: dict[str, list[str]] = {}
     for original in workloads:
         workload = original
         placement = placements.get(original.name, SwarmPlacement())
@@ -38,11 +37,8 @@ def fit_placements(
         for step in (_fit_global_mode, _fit_failover, _fit_routing_mesh, _fit_replicas):
             workload, warning = step(workload, placement, fleet)
             warnings.append(warning)
-        fitted.append(workload)
-        for warning in filter(None, warnings):
-            names_by_warning.setdefault(warning, []).append(workload.name)
-    lines = (f"{join_truncated(names)}: {text}" for text, names in names_by_warning.items())
-    return tuple(fitted), tuple(lines)
+        fitted.append((workload, warnings))
+    return collect_warnings(fitted)
 
 
 def site_ports(deployments: Iterable[Deployment]) -> list[tuple[str, Port]]:

@@ -16,7 +16,7 @@ from edge.ctl.deploy.revisions.port_conflicts import BlueGreenConflict
 from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.documents import Deployment, ImageOrigin
-from edge.errors import EdgeError
+from edge.errors import EdgeError, TrustError
 from edge.manifest import Manifest
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.swarm import SwarmPlacement
@@ -91,6 +91,12 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Site → the names of the voters that the same command sets."""
     arriving: tuple[ReplicaRow, ...] = ()
     """Unassigned rows for the replicas that move, so that their new device gets their secrets."""
+
+    def refuse_unless_dry(self, problem: str) -> "list[DeployNotice]":
+        """Raise for a problem; a dry run warns instead, so that the user can review the changes."""
+        if problem and not self.is_dry:
+            raise TrustError("not-authorised", f"cannot deploy {self.name}: {problem}")
+        return [DeployNotice(problem, "plan-warning")] if problem else []
 
     def expected_status(self, snapshot: Snapshot) -> FleetStatus:
         """Return the fleet's status with the changes that accompany this request."""

@@ -41,7 +41,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     return PreparedDeploy(
         deployment=deployment,
         before=before,
-        rolled_back_to=None if planned.running is before else planned.running,
+        running=planned.running,
         plan=plan,
         secret_changes=sealed,
         impact_input=impact_input,

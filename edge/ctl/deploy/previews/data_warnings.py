@@ -103,19 +103,20 @@ def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterato
     mounted = _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
-    if gone or has_new:
-        for node in inputs.nodes.values():
-            for volume in node.volumes or ():
-                is_own = volume.from_image and volume.deployment == inputs.after.name
-                is_lost = workload_of(volume.slot) not in remaining
-                is_recent = volume.slot in gone or (has_new and volume.slot in node.former_slots)
-                if is_own and is_lost and is_recent and volume.volume not in mounted:
-                    yield (
-                        f"{replica_of(volume.slot)} no longer exists, and its data stays"
-                        f" behind in {volume.deployment}/{volume.volume}@{node.name}. If"
-                        " you renamed the workload, mount that volume by name:"
-                        f' volumes = ["{volume.volume}:PATH"]'
-                    )
+    if not (gone or has_new):
+        return
+    for node in inputs.nodes.values():
+        for volume in node.volumes or ():
+            is_own = volume.from_image and volume.deployment == inputs.after.name
+            is_lost = workload_of(volume.slot) not in remaining
+            is_recent = volume.slot in gone or (has_new and volume.slot in node.former_slots)
+            if is_own and is_lost and is_recent and volume.volume not in mounted:
+                yield (
+                    f"{replica_of(volume.slot)} no longer exists, and its data stays"
+                    f" behind in {volume.deployment}/{volume.volume}@{node.name}. If"
+                    " you renamed the workload, mount that volume by name:"
+                    f' volumes = ["{volume.volume}:PATH"]'
+                )
     for slot, name in gone.items():
         node_view = inputs.nodes.get(NodeName(name))
         paths = inputs.old_image_volumes.get(workload_of(slot), ())

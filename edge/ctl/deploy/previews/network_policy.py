@@ -95,22 +95,23 @@ def _allowed_calls(deployments: Deployments, name: str) -> dict[tuple[str, str],
     A workload's connections to itself are left out.
     """
     allowed: dict[tuple[str, str], tuple[str, ...]] = {}
-    if name in deployments:
-        for workload in deployments[name].workloads:
-            own = f"{name}/{workload.name}"
-            records = policy.reachable_services(deployments, name, workload.name)
-            for service in {each.service for each in records}:
-                siblings = policy.sibling_callers(deployments, service)
-                is_all = service.deployment == name and ALL_WORKLOADS in siblings
-                caller = f"{name}/{ALL_WORKLOADS}" if is_all else own
-                wildcard = (policy.ALL_PORTS,) if service.opens_all_ports_to(name) else ()
-                if service.name != own:
-                    ports = map(revision_diff.format_served_port, service.serves)
-                    allowed[caller, service.name] = (*wildcard, *ports)
-            for owner, other in policy.allowed_callers(deployments, name, workload.name):
-                if owner != name:
-                    ports = map(revision_diff.format_served_port, policy.service_ports(workload))
-                    allowed[f"{owner}/{other}", own] = tuple(ports)
+    if name not in deployments:
+        return allowed
+    for workload in deployments[name].workloads:
+        own = f"{name}/{workload.name}"
+        records = policy.reachable_services(deployments, name, workload.name)
+        for service in {each.service for each in records}:
+            siblings = policy.sibling_callers(deployments, service)
+            is_all = service.deployment == name and ALL_WORKLOADS in siblings
+            caller = f"{name}/{ALL_WORKLOADS}" if is_all else own
+            wildcard = (policy.ALL_PORTS,) if service.opens_all_ports_to(name) else ()
+            if service.name != own:
+                ports = map(revision_diff.format_served_port, service.serves)
+                allowed[caller, service.name] = (*wildcard, *ports)
+        for owner, other in policy.allowed_callers(deployments, name, workload.name):
+            if owner != name:
+                ports = map(revision_diff.format_served_port, policy.service_ports(workload))
+                allowed[f"{owner}/{other}", own] = tuple(ports)
     return allowed
 
 

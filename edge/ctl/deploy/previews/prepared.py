@@ -19,8 +19,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     deployment: Deployment
     before: Deployment | None
     """The revision that is replaced. It may be unverified, so use it only for comparisons."""
-    rolled_back_to: Deployment | None = None
-    """The revision that the replicas run instead of `before`."""
+    running: Deployment | None = None
+    """`before`, or the revision that it was rolled back to."""
     plan: DeployPlan
     secret_changes: SecretChanges
     impact_input: ImpactInput
@@ -33,8 +33,3 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the revision is unchanged although it failed for some replicas."""
     uploader: "ImageUploader | None" = None
     """Provides the manifest's images that the hub must store."""
-
-    @property
-    def running(self) -> Deployment | None:
-        """Return the revision whose workloads and volumes the deploy replaces."""
-        return self.rolled_back_to or self.before

@@ -67,14 +67,15 @@ def find_site_conflicts(
             return
         for other, holder, its_sites in published[index + 1 :]:
             common = own_sites & its_sites
-            if common:
-                for port, _, _ in _overlaps(workload, [holder]):
-                    problem = (
-                        f"{workload.name} and {other.name}/{holder.name} both publish "
-                        f"{ports.format_port(port)} at site {min(common)}, and only one "
-                        "can use the port; choose another host port"
-                    )
-                    yield SitePortConflict(other, problem)
+            if not common:
+                continue
+            for port, _, _ in _overlaps(workload, [holder]):
+                problem = (
+                    f"{workload.name} and {other.name}/{holder.name} both publish "
+                    f"{ports.format_port(port)} at site {min(common)}, and only one "
+                    "can use the port; choose another host port"
+                )
+                yield SitePortConflict(other, problem)
 
 
 def _overlaps(workload: Workload, others: Iterable[Workload]) -> Iterator[tuple[Port, Port, str]]:
