@@ -15,7 +15,6 @@ from edge.api.conditions import condition_rows
 from edge.conditions import Promotion
 from edge.documents import Report, schemas
 from edge.model import Condition, DeviceProblem
-from edge.services import firewalls
 from edge.text_utils import quoted_command
 
 if TYPE_CHECKING:  # devices do not load these
@@ -121,6 +120,8 @@ def device_problems(row: "NodeRow") -> tuple[DeviceProblem, ...]:
         problems.append(DeviceProblem(RUNTIME_PROBLEM, row.trouble, advice))
     problems += row.problems
     if row.firewall:
+        from edge.services import firewalls  # it loads the scheduler
+
         summary = firewalls.describe_blocking_firewall(row.firewall)
         advice = f"on {row.name}: {firewalls.allow_containers_command(row.firewall)}"
         problems.append(DeviceProblem(FIREWALL_PROBLEM, summary, advice))

@@ -51,6 +51,11 @@ class GlobalOptions(NamedTuple):
         """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else ``text``."""
         terminal.print_data(self.format_data(data) if self.is_json else text)
 
+    def print_json(self, data: object) -> None:
+        """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else nothing."""
+        if self.is_json:
+            terminal.print_data(self.format_data(data))
+
     def print_table(self, data: object, head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else a table."""
         from edge.ctl.output import tables

@@ -13,7 +13,7 @@ from edge.ctl.output import terminal, toml
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path), required=False)
+@input_files.file_argument
 @compose_options
 @global_options
 def convert(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> None:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path), required=False)
+@input_files.file_argument
 @click.option(
     "--timeout",
     type=DURATION_PARAM,

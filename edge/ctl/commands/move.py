@@ -76,7 +76,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
                 _move_without_data(fleet, unit[0], target, timeout)
                 terminal.print_message(f"{subject}: moved to {target}")
                 return
-            tracker = _request_data_move(fleet, rows, snapshot, unit, target)
+            tracker = _request_data_move(fleet, rows, unit, source, target)
         tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
         operation = Move(name=f"the move of {subject} to {target}", tracker=tracker)
         watch.wait_for_move(fleet.hub, operation, timeout)
@@ -147,9 +147,8 @@ def _move_without_data(fleet: Fleet, slot: Slot, target: str, timeout: float | N
 
 
 def _request_data_move(
-    fleet: Fleet, rows: FleetStatus, snapshot: PlacementSnapshot, unit: Sequence[Slot], target: str
+    fleet: Fleet, rows: FleetStatus, unit: Sequence[Slot], source: str, target: str
 ) -> MoveTracker:
-    source = snapshot.current[unit[0]].node
     draft = reattach.prepare_data_move(fleet, unit, target)
     submission.sign_and_submit_deploy(fleet, draft)
     return MoveTracker(

@@ -28,14 +28,13 @@ if TYPE_CHECKING:
 
 EXIT_CODE_CHANGED = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
-FILE_ARGUMENT = click.argument("file", type=click.Path(path_type=Path), required=False)
 EXIT_CODE_OPTION = click.option(
     "--exit-code", is_flag=True, help="Exit with 0 for no changes, 2 for changes, 1 for an error."
 )
 
 
 @click.command()
-@FILE_ARGUMENT
+@input_files.file_argument
 @EXIT_CODE_OPTION
 @as_written_option
 @scope_options
@@ -71,7 +70,7 @@ def plan(
 
 
 @click.command()
-@FILE_ARGUMENT
+@input_files.file_argument
 @EXIT_CODE_OPTION
 @as_written_option
 @compose_options

@@ -19,7 +19,7 @@ from edge.text_utils import join_truncated
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path), required=False)
+@input_files.file_argument
 @click.option(
     "--from", "source", metavar="NODE", help="Copy the images that the hub has lost from a device."
 )

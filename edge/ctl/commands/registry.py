@@ -17,7 +17,7 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.home import contexts
 from edge.ctl.options import GlobalOptions, ParsedParam, global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.ctl.registry.auth_files import DOCKER_HUB_NAMES
 from edge.ctl.secrets import registry_logins
@@ -168,9 +168,6 @@ def list_registries(opts: GlobalOptions) -> None:
             }
             for name, access in registry_logins.decrypt_logins(fleet).items()
         ]
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-        return
     lines = (
         (
             row["registry"],
@@ -182,7 +179,7 @@ def list_registries(opts: GlobalOptions) -> None:
         for row in rows
     )
     titles = ("REGISTRY", "USERNAME", "TLS", "MIRROR", "NODES")
-    terminal.print_data(tables.format_table(titles, lines))
+    opts.print_table(rows, titles, lines)
 
 
 @registry.command()

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 import click
-import msgspec
+from msgspec.structs import asdict, replace
 
 from edge import rollout_status, rotation_status, secret_rotation
 from edge.ctl.build import origins
@@ -52,10 +52,10 @@ def status(opts: GlobalOptions, name: str) -> None:
     lines = [*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view)]
     if progress.is_active and view.phase in {"done", "idle"}:
         phase = "paused" if progress.failed else "rolling"
-        view = msgspec.structs.replace(view, phase=phase, reason=progress.summary)
+        view = replace(view, phase=phase, reason=progress.summary)
         lines = []
     elif view.phase == "done" and outcome.updating_replicas(view):
-        view = msgspec.structs.replace(view, phase="rolling")
+        view = replace(view, phase="rolling")
     if progress.is_active or progress.offline:
         lines += (f"{name}: {progress.summary}", *(f"  {line}" for line in progress.details))
         lines += [f"→ {progress.advice}"] if progress.failed else []
@@ -155,8 +155,7 @@ def roll_back(
             scale_down = ScaleDown(deployment=deployed, reduced=stopped)
             watch.wait_for_revision(fleet, [scale_down], timeout)
         watch.wait_for_revision(fleet, deploy_steps(deployed), timeout)  # a full timeout again
-    if opts.is_json:
-        terminal.print_data(opts.format_data({"name": name, "version": deployed.version}))
+    opts.print_json({"name": name, "version": deployed.version})
 
 
 @rollout.command()
@@ -171,7 +170,7 @@ def history(opts: GlobalOptions, name: str) -> None:
     revisions = [each for each, _ in verified if isinstance(each, Deployment)]
     notes = {each.version: each.note for each in revisions}
     data = [
-        msgspec.structs.asdict(row)
+        asdict(row)
         | {"signed_by": signers.get(row.version, ""), "note": notes.get(row.version, "")}
         for row in rows
     ]
@@ -200,9 +199,8 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
         document = _order(fleet, view, action, is_unproved=is_unproved)
         fleet.submit(document)
     terminal.print_message(control.describe_action_result(view, action, is_unproved=is_unproved))
-    if opts.is_json:
-        fields = ("name", "version", "target", "action", "wave")
-        terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
+    fields = ("name", "version", "target", "action", "wave")
+    opts.print_json(tables.pick_fields(document, fields))
 
 
 def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> PreparedDeploy:
@@ -225,7 +223,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
         together=old.together,
         origins=old.origins,
         apply_rollout=lambda made, devices, back: undo.recompute_rollout_waves(
-            msgspec.structs.replace(made, rollout=newest.rollout), devices, back
+            replace(made, rollout=newest.rollout), devices, back
         ),
         is_forced=number == newest.version,
         is_yes=is_yes,
@@ -233,8 +231,8 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     draft = pipeline.prepare_deploy(fleet, content)
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
     warnings = (*undo.override_warnings(newest, workloads), *sealed, *draft.plan.warnings)
-    plan = msgspec.structs.replace(draft.plan, warnings=warnings)
-    return msgspec.structs.replace(draft, plan=plan)
+    plan = replace(draft.plan, warnings=warnings)
+    return replace(draft, plan=plan)
 
 
 def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool) -> Control:

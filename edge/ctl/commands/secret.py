@@ -89,8 +89,9 @@ def set_secret(  # noqa: PLR0913 - one for each option
             terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
-        users = rotation_status.replicas_using(deployment, short, replicas) if deployment else []
+        users = []
         if deployment is not None:
+            users = rotation_status.replicas_using(deployment, short, replicas)
             for line in rotation_status.describe_effects(deployment, users):
                 terminal.print_message(line)
         _require_delivered(result)

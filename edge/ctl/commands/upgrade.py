@@ -110,8 +110,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
         options = BridgeOptions(image=bridge_image, nodes=nodes, is_dry_run=dry_run, is_yes=yes)
         with open_fleet(opts.context) as fleet:
             committed = bridge_fleet(UpgradeSession(fleet), chosen, rollout.template, options)
-        if opts.is_json:
-            terminal.print_data(opts.format_data({"committed": committed}))
+        opts.print_json({"committed": committed})
         return
     if nodes or system:
         raise click.UsageError("--node and --system need --bridge; order devices with `waves`")
@@ -131,8 +130,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
         _sign(session, draft, local, is_yes=yes)
     with open_fleet(opts.context) as fleet:  # the built files are gone before the long wait
         last = _watch(fleet, draft, timeout) if draft.target else session.progress
-    if opts.is_json:
-        terminal.print_data(opts.format_data(last))
+    opts.print_json(last)
 
 
 @upgrade.command()
@@ -213,8 +211,7 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
             draft = session.draft(earlier, partial(upgrade_file.add_canaries, before.rollout))
             _sign(session, draft, (), is_yes=yes)
             last = _watch(fleet, draft, timeout)
-            if opts.is_json:
-                terminal.print_data(opts.format_data(last))
+            opts.print_json(last)
             return
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
 
@@ -255,9 +252,8 @@ def _run_action(
         order = replace(order, version=version, issued_at=fleet.now())
         fleet.submit(order)
         terminal.print_message(f"upgrade {order.target}: {action} accepted")
-        if opts.is_json:
-            fields = ("version", "target", "action", "wave", "skipped")
-            terminal.print_data(opts.format_data(tables.pick_fields(order, fields)))
+        fields = ("version", "target", "action", "wave", "skipped")
+        opts.print_json(tables.pick_fields(order, fields))
         if action == "abort":
             _watch(fleet, order, timeout, is_abort=True)
 

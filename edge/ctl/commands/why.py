@@ -83,12 +83,11 @@ def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield the explanation for the device with this name, if there is one."""
-    rows = [row for row in fleet.snapshot.nodes() if row.name == name]
-    if rows:
+    if row := next((each for each in fleet.snapshot.nodes() if each.name == name), None):
         replicas = fleet.snapshot.replicas()
-        refused = _refusals(fleet, rows[0], replicas)
+        refused = _refusals(fleet, row, replicas)
         events = fleet.hub.events(about={"node": name}).events
-        yield explanations.explain_device(rows[0], replicas, refused, events)
+        yield explanations.explain_device(row, replicas, refused, events)
 
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:

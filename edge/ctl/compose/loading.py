@@ -138,16 +138,19 @@ def _check_expanded_size(services: Mapping[str, YamlCursor]) -> None:
                 raise field.error(f"{problem}; mount large settings as files instead")
 
 
-def _select_services(
-    top: YamlCursor, request: ConversionRequest, reader: SourceFiles
-) -> dict[str, YamlCursor]:
-    """Return the services that the profiles enable and that are not excluded."""
-    fields = top.mapping_entries()
-    for key, at in fields.items():
+def _check_top_level_keys(top: YamlCursor) -> None:
+    for key, at in top.mapping_entries().items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
             if at.is_map and at.get("image") is not None:
                 raise at.error("cannot run a top-level service: write it under `services:`")
             raise keys.unsupported_key_error(key, at, {}, TOP_LEVEL_KEYS)
+
+
+def _select_services(
+    top: YamlCursor, request: ConversionRequest, reader: SourceFiles
+) -> dict[str, YamlCursor]:
+    """Return the services that the profiles enable and that are not excluded."""
+    _check_top_level_keys(top)
     section = top.get("services")
     if section is None:
         raise top.error("cannot find a service: write `services:` at the top")

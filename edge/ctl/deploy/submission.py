@@ -1,4 +1,4 @@
-"""Step 5 of a deploy: upload its images, then sign and submit its documents."""
+"""The last step of a deploy: upload its images, then sign and submit its documents."""
 
 from collections.abc import Iterable
 

@@ -213,10 +213,9 @@ class SecretDistributor(Struct, kw_only=True):
                 if self.decrypt_value(name, scope).content == content:
                     return None
         version = fleet.store.next_secret_version(name)
-        fleet_name = fleet.context.fleet
         content = sealed.check_secret_size(content)
         return PlainSecret(
-            fleet=fleet_name, name=name, version=version, content=content, scope=scope
+            fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
 
     def decrypt_value(self, name: str, scope: str) -> PlainSecret:

@@ -192,7 +192,7 @@ class SecretEligibility(Struct, kw_only=True):
         if device.name in self.untrusted:
             return self.untrusted[device.name]
         fleet = self.fleet
-        scope = self.fleet.local_operator.scope
+        scope = fleet.local_operator.scope
         if not authority.scope_covers_device(scope, device.site, device.labels):
             return "the device is outside your permission scope, and no other operator approved it"
         seen = fleet.store.first_seen

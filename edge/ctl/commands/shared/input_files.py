@@ -5,6 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import click
 from msgspec.structs import replace
 
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 MANIFEST_NAME = "tutti.toml"
 COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The standard names of Compose files, in order of preference."""
+file_argument = click.argument("file", type=click.Path(path_type=Path), required=False)
 
 
 def existing_names() -> list[str]:

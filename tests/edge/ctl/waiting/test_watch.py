@@ -290,3 +290,11 @@ def test_a_reboot_times_out_only_after_a_long_silence():
 def test_a_best_effort_returns_the_last_rows_at_its_limit():
     never = BestEffort(name="nothing", is_reached=lambda _: False, limit=3)
     assert loop.wait(never, loop.periodic(iter(range(9)).__next__)) == 3
+
+
+def test_a_poller_resumes_from_its_etag_after_an_outage():
+    """A request without an ETag makes `get --watch` repeat its first checks on old documents."""
+    hub = FakeHub(ROLLING, Unreachable("down"), None)
+    poller = loop.Poller(lambda etag, wait: hub.get_rollout_status("web", etag, wait))
+    assert [poller.poll() for _ in range(3)] == [ROLLING, None, ROLLING]
+    assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-1"]
