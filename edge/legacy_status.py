@@ -120,7 +120,7 @@ def device_problems(row: "NodeRow") -> tuple[DeviceProblem, ...]:
         problems.append(DeviceProblem(RUNTIME_PROBLEM, row.trouble, advice))
     problems += row.problems
     if row.firewall:
-        from edge.services import firewalls  # it loads the scheduler
+        from edge.services import firewalls  # noqa: PLC0415 - it loads the scheduler
 
         summary = firewalls.describe_blocking_firewall(row.firewall)
         advice = f"on {row.name}: {firewalls.allow_containers_command(row.firewall)}"

@@ -20,9 +20,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     is_dry = request.is_dry
     logins = () if is_dry else registry_logins.logins_for_deployment(fleet, deployment)
     if is_handover := handover.is_handover(fleet, deployment):
-        # Secrets may exist even if it uses none. Verify them now that their owner is known.
-        fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
-        fleet.snapshot.fetch(f"secret/{deployment.name}/")
+        fleet.snapshot.secrets(f"{deployment.name}/")  # they may exist even if it uses none
     elif logins:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     elif not any(workload.secrets for workload in deployment.workloads):

@@ -19,7 +19,7 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     deployment: Deployment
     before: Deployment | None
     """The revision that is replaced. It may be unverified, so use it only for comparisons."""
-    running: Deployment | None = None
+    running: Deployment | None
     """`before`, or the revision that it was rolled back to."""
     plan: DeployPlan
     secret_changes: SecretChanges

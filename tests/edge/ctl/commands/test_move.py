@@ -8,6 +8,8 @@ import pytest
 from edge import control_labels
 from edge.ctl.deploy import reattach
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.hub.api import HubClient
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.waiting import watch
 from edge.model import Volume, VolumeStatus
@@ -305,3 +307,35 @@ def test_a_copy_can_be_removed_but_not_read(site):
     assert site.run("volumes backup shop/data@n2 b.tar") == 1
     assert site.run("volumes remove shop/data@n2 --yes") == 0
     assert [call[:2] for call in site.calls] == [("n2", "volume-remove")]
+
+
+@pytest.fixture
+def without_long_polls(monkeypatch):
+    """Make a wait for a revision take one of the site's steps each second."""
+    status = HubClient.status
+    monkeypatch.setattr(HubClient, "status", lambda hub, name, *_: (status(hub, name)[0], ""))
+
+
+@pytest.mark.usefixtures("without_long_polls")
+def test_scale_has_its_timeout_for_the_removal_and_again_for_the_start(site):
+    site.deploy(db(volumes=(), replicas=2))
+    site.report("n1", DB, "shop/db.2")
+    idle = [lambda: None] * 3
+    site.steps += [*idle, lambda: site.report("n1"), *idle, lambda: site.report("n1", DB)]
+    assert site.run("scale shop 1 --yes --timeout 6s") == 0
+    assert not site.steps
+
+
+@pytest.mark.usefixtures("without_long_polls")
+@pytest.mark.parametrize(("node", "term", "code"), [("n2", 2, 0), ("n1", 1, 6)])
+def test_reattach_succeeds_only_on_the_device_with_the_volume(site, monkeypatch, node, term, code):
+    def confirm(*_, **__):
+        if node == "n1":
+            assert site.run("node cordon n2") == 0
+
+    monkeypatch.setattr(terminal, "confirm_or_abort", confirm)
+    site.deploy(db())
+    site.listed["n2"] = [LISTED]
+    site.report("n2", volumes=(VolumeStatus(**LISTED, slot=DB),))
+    site.steps += [lambda: site.report("n1"), lambda: site.report(node, DB, term=term)]
+    assert site.run("volumes reattach shop/data@n2") == code

@@ -27,7 +27,12 @@ def draft(after=None, **changes):
     inputs = impact_input(OLD, new, view("n1"))
     plan = msgspec.structs.replace(plan_in_place(inputs, 1), **changes)
     return PreparedDeploy(
-        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
+        deployment=new,
+        before=OLD,
+        running=OLD,
+        plan=plan,
+        secret_changes=SecretChanges(),
+        impact_input=inputs,
     )
 
 
@@ -37,7 +42,12 @@ def other_project():
     inputs = impact_input(OLD, new, view("n1"))
     plan = planned(inputs, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
     return PreparedDeploy(
-        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
+        deployment=new,
+        before=OLD,
+        running=OLD,
+        plan=plan,
+        secret_changes=SecretChanges(),
+        impact_input=inputs,
     )
 
 
@@ -155,7 +165,9 @@ def compose_draft(now="", nodes=("n1", "n2"), **fields):
     inputs = impact_input(old, new, *map(view, nodes))
     plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
     parts = {"deployment": new, "before": old, "plan": plan, "impact_input": inputs}
-    return PreparedDeploy(**parts, secret_changes=SecretChanges(), is_compose=True)
+    return PreparedDeploy(
+        **parts, running=parts["before"], secret_changes=SecretChanges(), is_compose=True
+    )
 
 
 @pytest.mark.parametrize(
