@@ -135,7 +135,8 @@ class Reassignment(RevisionStep, kw_only=True):
     target: str
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        devices = device_rows.devices_by_replica(rows.status.replicas, rows.status.name)
+        by_term = sorted(rows.status.replicas, key=lambda row: row.term)  # two during a handover
+        devices = device_rows.devices_by_replica(by_term, rows.status.name)
         if devices.get(self.slot) == self.target:
             return Progress("done")
         problem = f"cannot move {self.slot} to {self.target}: it stayed on its device"
