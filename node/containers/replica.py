@@ -14,12 +14,15 @@ from edge.model.folders import Folder
 from edge.names import DeploymentName, Slot, WorkloadName
 
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
+HoldEffect = Literal["blocks update", "blocks start", "stops"]
 DecryptNamedSecrets = Callable[[str, Iterable[str]], Mapping[str, bytes]]
 """Returns the values of these secrets of a deployment, by short name."""
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 BLUE_KEY_SUFFIX = " elder"
 """Appended to a replica ID to identify the old (blue) replica in a blue-green rollout."""
+HOURS_HOLD = "hours"
+"""The only hold that stops a replica without counting as an outage."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """Container states that end by themselves, unless the container's conmon process died."""
 
@@ -66,7 +69,7 @@ class Hold(Struct, frozen=True):
     """Why a replica is not updated, is not started, or is stopped."""
 
     code: str
-    effect: Literal["blocks update", "blocks start", "stops"]
+    effect: HoldEffect
     reason: str
     """The message for users."""
 
@@ -83,10 +86,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """A digest of the names and versions of the replica's secrets, or "" if it has none."""
     secret_versions: Mapping[str, int] = {}
     """The version to use of each secret, by full name; empty for the newest versions."""
-    waits_for: str = ""
-    """Why the replica cannot start yet, as a message for users, or "" if it can start."""
-    update_note: str = ""
-    """Why the replica is not updated to a newer revision yet, as a message for users, or ""."""
+    holds: tuple[Hold, ...] = ()
+    """Missing labels and secrets; `node.reconcile.holds` adds the others in each pass."""
     starts_first: bool = False
     """Whether the old container keeps running until the new container is healthy."""
     stops_for_image_volumes: bool = False
@@ -95,10 +96,6 @@ class Replica(Struct, frozen=True, kw_only=True):
     """Whether this revision has stayed healthy on this device for the required period."""
     is_blue: bool = False
     """Whether this is the old (blue) replica of a blue-green rollout, kept until the switch."""
-    pause_reason: str = ""
-    """The message for users if the replica is paused, or ""."""
-    is_outage: bool = False
-    """Whether the pause is for a reboot or a move, and not one outside active hours."""
     attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()
@@ -121,6 +118,16 @@ class Replica(Struct, frozen=True, kw_only=True):
     """When an operator signed this revision, in seconds since the epoch."""
     seeds: tuple[Seed, ...] = ()
     """The seeds of the replica's volumes. `workload` has neither them nor their secrets."""
+
+    def hold(self, effect: HoldEffect) -> Hold | None:
+        """Return the first hold with this effect."""
+        return next((each for each in self.holds if each.effect == effect), None)
+
+    @property
+    def waits_for(self) -> str:
+        """Return why the replica cannot start yet, or "" if it can."""
+        hold = self.hold("blocks start")
+        return hold.reason if hold else ""
 
     @property
     def key(self) -> str:

@@ -23,7 +23,7 @@ from edge.trust import Ledger
 from edge.upgrades import waves
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
-from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
+from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision, HeldUpdate
 from node.desired.deletions import RecoveryPage
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
@@ -36,8 +36,6 @@ from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
 from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
-
-EVICTION_REASON = "stopped because it fills the device's disk"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,12 +61,9 @@ class Agent:
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
     rollouts: RolloutManager = field(init=False)
-    deferred: AssignedReplicas = field(default_factory=dict)
-    """Revision changes that wait for their maintenance window."""
+    held_updates: Mapping[str, HeldUpdate] = field(default_factory=dict)
     disruptive_updates: AssignedReplicas = field(default_factory=dict)
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
-    blocked_by: Mapping[str, str] = field(default_factory=dict)
-    """Replica ID → the workload (``needs``) that its update waits for."""
     upgrade_reports: tuple[documents.Report, ...] = ()
     """Other devices' reports that open this device's wave of an upgrade, or justify a revert."""
     paused_until: dict[str, float] = field(default_factory=dict)
@@ -77,8 +72,6 @@ class Agent:
     """The IDs of containers on Podman's network that are to be recreated on Tutti's."""
     evicted: Mapping[str, int] = field(default_factory=dict)
     """Replica ID → the revision that must not run, because it fills the disk."""
-    _awaiting_dependencies: AssignedReplicas = field(default_factory=dict)
-    _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
@@ -150,10 +143,12 @@ class Agent:
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return
         policy = self._rollback_policy()
+        assignment = self.rollouts.track_assignment(self.assigned, policy.limits)
         inputs = DesiredStateInput(
             places=self.assigned,
             unreadable=self._unreadable(),
-            assignment=self.rollouts.current_assignment(self.assigned, policy.limits),
+            assignment=assignment,
+            removed=self.rollouts.removed,
             rollback_policy=policy,
             site=self.site_decision,
             observed=self.observed,
@@ -169,7 +164,6 @@ class Agent:
             self._set_assigned(places)
             return
         self.receiver.pending_stops.forget_saved(ledger)
-        self.deferred = decision.deferred
         self._set_assigned(decision.places)
         with suppress(StoreError):  # the next call prunes what is left
             used = (*self.assigned.values(), *self.rollback_targets())
@@ -180,11 +174,9 @@ class Agent:
         for refused in decision.refused:
             self.intake.count_rejection(refused)
             self.emit_event("refused", "assignment", refused.problem)
-        self._offered = decision.offered
+        self._offered = frozenset(decision.offered)
         self.disruptive_updates = decision.disruptive_updates
-        self._awaiting_permit = decision.awaiting_permit
-        self._awaiting_dependencies = decision.awaiting_dependencies
-        self.blocked_by = decision.blocked_by
+        self.held_updates = decision.held_updates
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
             ownership = self.site_decision.ownership.without_local_replicas(decision.given_up)
@@ -256,49 +248,28 @@ class Agent:
         return place.version if place else 0
 
     def replicas(self) -> tuple[Replica, ...]:
-        """Return the replicas that this device should run now."""
+        """Return the replicas that this device should run, unless a hold prevents it."""
         if self._desired is None:
-            self._desired = tuple(
-                map(self._with_update_note, self._replicas(self.assigned.values()))
-            )
+            self._desired = self._replicas(self.assigned.values())
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         replicas = desired_replicas.with_other_runs(replicas, site.other_runs)
         replicas = desired_replicas.with_finished_init_jobs(replicas, site.data.finished)
-        return self._with_site_conditions(replicas)
+        return self._without_lapsed(replicas)
 
-    def _with_site_conditions(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
-        """Apply what failover, a reboot and the state of their data require of the replicas."""
-        site = self.site_decision
-        deployments = self.ledger.deployments
-        new = (
-            e
-            for e in replicas
-            if site.data.checked.get(e.slot, 0) < e.version and e.deployment in deployments
-        )
-        unchecked = (
-            str(e.slot)
-            for e in new
-            if any(w.replicate for w in deployments[e.deployment].workloads)
-        )
-        waits = {**site.waits, **dict.fromkeys(unchecked, "checking its data"), **site.data.waits}
-        stops = {**dict.fromkeys(site.stopping, "the device is rebooting"), **site.data.stops}
-        stops |= dict.fromkeys(self.evicted, EVICTION_REASON)
-        paused = desired_replicas.stop_replicas(replicas, stops)
-        return desired_replicas.apply_start_conditions(paused, waits, site.lapsed)
+    def _without_lapsed(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+        """Drop the replicas whose lease has lapsed: this device no longer owns them."""
+        return tuple(each for each in replicas if each.slot not in self.site_decision.lapsed)
 
-    def _with_update_note(self, replica: Replica) -> Replica:
-        update = self._awaiting_dependencies.get(replica.slot)
-        if update is None:
-            return replica
-        note = f"revision {update.version} is waiting for {self.blocked_by[replica.slot]}"
-        return replace(replica, update_note=note)
+    def updates_held_by(self, code: str) -> AssignedReplicas:
+        """Return the replicas whose update has this kind of hold, at their new revisions."""
+        return {slot: e.place for slot, e in self.held_updates.items() if e.hold.code == code}
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
         places = self._rollback_policy().allowed_old_replicas(self.assigned)
         replicas = desired_replicas.mark_as_old_in_blue_green(self._replicas(places))
-        return self._with_site_conditions(replicas)
+        return self._without_lapsed(replicas)
 
     def replica(self, slot: str) -> Replica | None:
         """Return the assigned replica with this ID, even if it may not start yet."""
@@ -319,9 +290,10 @@ class Agent:
         """
         slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
-            taken = assigned.failover_candidate_replicas(slots, self._rollback_policy().limits)
-            pending = (self.deferred, self._awaiting_dependencies, self._awaiting_permit)
-            places = (*(place for updates in pending for place in updates.values()), *taken)
+            policy = self._rollback_policy()
+            takeovers = (decide.choose_takeover(slot, term, policy) for slot, term in slots.items())
+            places = [each.place for each in self.held_updates.values()]
+            places += [each.place for each in takeovers if each.place]
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
@@ -385,18 +357,20 @@ class Agent:
 
         Returns whether the desired state was recomputed.
         """
-        is_open = self.rollouts.has_update_in_open_window(self.deferred)
+        is_open = self.rollouts.has_update_in_open_window(self.updates_held_by("window"))
         if not (is_open or self._have_dependencies_changed()):
             return False
         self.recompute_desired_state()
         return True
 
     def _have_dependencies_changed(self) -> bool:
-        if not self.blocked_by:
-            return False
-        places = {**self.assigned, **self._awaiting_dependencies}
-        blocked = update_order.blocked_updates(places, self.assigned, self.revisions, self.observed)
-        return blocked != self.blocked_by
+        blocked = self.updates_held_by("needs")
+        places = {**self.assigned, **blocked}
+        return any(
+            update_order.dependency_hold(self.assigned[slot], places, self.revisions, self.observed)
+            != self.held_updates[slot].hold
+            for slot in blocked
+        )
 
     def _clear_cache(self) -> None:
         self._desired = None

@@ -1,4 +1,4 @@
-"""Checks the replicas that the hub assigns against the deployments that the operator signed.
+"""Decides which replicas belong on this device, and checks the hub against what was signed.
 
 Rules:
 
@@ -15,13 +15,14 @@ Rules:
   removed while the service is not on this device.
 - With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by
   failover stays for as long as the site's failover plan lists it.
-- `node.rollout.revision_rules` decides which revision may run.
+- `node.rollout.revision_choice` decides which revision may run.
 - A device whose join token requires approval runs nothing until an operator has approved it.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
+from typing import Literal
 
-from msgspec import Struct, field
+from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
@@ -29,156 +30,95 @@ from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.trust import Ledger, Refused
-from node.rollout import limits, revision_rules
-from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
+from node.rollout import limits, revision_choice
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
+from node.rollout.revision_choice import Candidates
+
+Owner = Literal["assignment", "takeover", "handover", "none"]
 
 
-class ValidatedAssignment(Struct, frozen=True, kw_only=True):
-    """The replicas to run, and those that the hub assigned but this device refused."""
+class CheckedAssignment(Struct, frozen=True, kw_only=True):
+    """The replicas that the hub asks for, and those that it has no right to remove."""
 
-    places: AssignedReplicas
+    current: AssignedReplicas = {}
+    """The local replicas whose deployment still exists and still allows them on this device."""
+    offers: Mapping[str, Candidates] = {}
+    kept: AssignedReplicas = {}
+    """The replicas that stay although the assignment omits them."""
     refused: tuple[Refused, ...] = ()
-    deferred: AssignedReplicas = field(default_factory=dict)
-    """Revision changes that wait for their maintenance window."""
+
+    def candidates(self, slot: str) -> Candidates:
+        """Return a replica's candidates. If all offers are refused, it stays as it is."""
+        offers = self.offers.get(slot, ())
+        place = self.current.get(slot) if offers else self.kept.get(slot)
+        return (*offers, revision_choice.current_candidate(place)) if place else offers
 
 
-def apply_replica_assignment(
-    current: AssignedReplicas, assignment: Assignment | None, rules: PlacementRules
-) -> ValidatedAssignment:
-    """Return the replicas to run after applying the hub's replica list to ``current``.
+def owner(slot: str, ownership: ReplicaOwnership, *, is_assigned: bool, was_here: bool) -> Owner:
+    """Return what places a replica on this device, or ``handover`` if a neighbour has it.
 
-    A replica that failover has moved is not counted as a refusal if the hub omits it.
+    Failover overrides the assignment, but does not bring back a replica that was validly removed.
     """
+    if is_assigned and slot not in ownership.others:
+        return "assignment"
+    if slot in ownership.ours and not was_here:
+        return "takeover"
+    return "handover" if slot in ownership.others else "none"
+
+
+def check_assignment(
+    assignment: Assignment | None,
+    places: AssignedReplicas,
+    removed: Iterable[ReplicaPlace],
+    rules: PlacementRules,
+) -> CheckedAssignment:
+    """Compare an assignment with the local replicas; ``removed`` applies to an offline bundle."""
     status = rules.device
     if status.is_revoked or not status.is_ready:
-        return ValidatedAssignment(places={})
-    valid = _still_valid(current, rules)
+        return CheckedAssignment()
+    current = {slot: each for slot, each in sorted(places.items()) if _is_still_valid(each, rules)}
     if assignment is None:
-        places = {s: e for s, e in valid.items() if not _is_obsolete_takeover(e, rules)}
-        return ValidatedAssignment(places=places)
-    offered = {place.slot: place for place in assignment.replicas}
-    accepted = _accept_offered(valid, offered, rules)
-    omitted = {slot: place for slot, place in valid.items() if slot not in offered}
-    kept = {
-        slot: place for slot, place in omitted.items() if not _may_remove(place, offered, rules)
-    }
-    slots = {*kept, *offered, *status.ownership.ours} - status.ownership.others
-    present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
-    kept = {slot: e for slot, e in kept.items() if not _has_lost_service(e, present, rules)}
+        kept = {slot: e for slot, e in current.items() if not _is_obsolete_takeover(e, rules)}
+        return CheckedAssignment(current=current, kept=kept)
+    if assignment.ahead:
+        from node.rollout import offline  # noqa: PLC0415 - bundles are rare
+
+        offers = offline.bundle_candidates(assignment, places, removed, rules)
+    else:
+        offers = {
+            place.slot: (revision_choice.assigned_candidate(place, current.get(place.slot), rules),)
+            for place in assignment.replicas
+        }
+    kept = _kept_replicas(current, {slot: each[0].place for slot, each in offers.items()}, rules)
     refused = tuple(
         _refuse_removal(place)
         for slot, place in kept.items()
         if slot not in status.ownership.failover_replica_ids and not _is_autoscaled(place, rules)
     )
-    places = {**kept, **accepted.places}
-    return replace(accepted, places=places, refused=(*accepted.refused, *refused))
+    return CheckedAssignment(current=current, offers=offers, kept=kept, refused=refused)
 
 
-def apply_failover(
-    validated: ValidatedAssignment, before: AssignedReplicas, rules: PlacementRules
-) -> ValidatedAssignment:
-    """Add the replicas that this device took over by failover, and drop those it handed over.
-
-    Takeovers are also checked against the deployment's signed placement rules. A replica that the
-    hub validly removed from this device is not added back.
-    """
-    ownership = rules.device.ownership
-    places = {slot: each for slot, each in validated.places.items() if slot not in ownership.others}
-    refused = list(validated.refused)
-    for slot, term in sorted(ownership.ours.items()):
-        if slot in places:
-            places[slot] = replace(places[slot], term=term)
-        elif slot not in before:
-            place = _taken_over(slot, term, rules)
-            if (problem := limits.check_placement_rules(place, rules)) is None:
-                places[slot] = place
-            else:
-                refused.append(problem)
-    deferred = {slot: each for slot, each in validated.deferred.items() if slot in places}
-    return ValidatedAssignment(places=places, refused=tuple(refused), deferred=deferred)
-
-
-def failover_candidate_replicas(
-    slots: Mapping[str, int], rules: PlacementRules
-) -> tuple[ReplicaPlace, ...]:
-    """Return other devices' replicas as they would run on this device after a failover."""
-    return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
-
-
-def _taken_over(slot: str, term: int, rules: PlacementRules) -> ReplicaPlace:
-    name = deployment_of(slot)
-    workload = workload_of(slot)
-    newest = rules.deployments.get(name)
-    status = rules.device
-    version = 0
-    if newest is not None:
-        planned = status.planned.get(slot)  # the only source for a replica without failover
-        last_revision = status.ownership.versions.get(slot, planned.version if planned else 0)
-        version = revision_rules.revision_for_failover(
-            newest, last_revision, rules.revisions, status.rollout_gates, status.name
-        )
-    return ReplicaPlace(slot=slot, deployment=name, workload=workload, version=version, term=term)
-
-
-def _accept_offered(
-    valid: AssignedReplicas, offered: AssignedReplicas, rules: PlacementRules
-) -> ValidatedAssignment:
-    """Accept the assigned replicas that obey the placement rules; leave the rest unchanged."""
-    accepted: dict[str, ReplicaPlace] = {}
-    deferred: dict[str, ReplicaPlace] = {}
-    refused: list[Refused] = []
-    for slot, place in sorted(offered.items()):
-        current = valid.get(slot)
-        decision = _check_offer(place, current, rules)
-        if isinstance(decision, Refused):
-            refused.append(decision)
-        elif decision.is_deferred:
-            deferred[slot] = place
-        else:
-            accepted[slot] = place
-        if current is not None:
-            accepted.setdefault(slot, current)
-    return ValidatedAssignment(places=accepted, refused=tuple(refused), deferred=deferred)
-
-
-def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
-) -> Refused | revision_rules.RevisionDecision:
-    """Check whether the hub may assign this revision of a replica to this device."""
-    newest = rules.deployments.get(place.deployment)
-    gates = rules.device.rollout_gates
-    if newest is None:
-        problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.refuse_placement(place, problem)
-    decision = revision_rules.check_revision_change(
-        place, current, newest, gates, rules.device.name
-    )
-    if decision.problem:
-        return limits.refuse_placement(place, decision.problem)
-    is_unchanged = current is not None and current.version == place.version
-    if is_unchanged and not rules.deployment_for_replica(place):
-        return decision  # its document was lost, so leave it running
-    return limits.check_placement_rules(place, rules) or decision
-
-
-def _still_valid(current: AssignedReplicas, rules: PlacementRules) -> dict[str, ReplicaPlace]:
-    """Return the replicas whose deployment still exists and still allows them on this device."""
-    return {
-        slot: place
-        for slot, place in sorted(current.items())
-        if place.deployment in rules.deployments  # no tombstone
-        and _is_within_limits(place, rules)
-    }
-
-
-def _is_within_limits(place: ReplicaPlace, rules: PlacementRules) -> bool:
+def _is_still_valid(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a running replica still meets the placement limits the operator signed.
 
     An older revision runs until the hub assigns the newer one, but only while this device meets the
     older revision's limits. So a label change takes effect without the hub.
     """
-    signed = rules.deployment_for_replica(place)
-    return signed is None or limits.check_placement_rules(place, rules) is None
+    if place.deployment not in rules.deployments:  # it has a tombstone
+        return False
+    return rules.deployment_for_replica(place) is None or rules.allows(place)
+
+
+def _kept_replicas(
+    current: AssignedReplicas, offered: AssignedReplicas, rules: PlacementRules
+) -> dict[str, ReplicaPlace]:
+    """Return the replicas that an assignment omits without a cause."""
+    ownership = rules.device.ownership
+    omitted = (place for slot, place in current.items() if slot not in offered)
+    kept = {place.slot: place for place in omitted if not _may_remove(place, offered, rules)}
+    slots = {*kept, *offered, *ownership.ours} - ownership.others
+    present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
+    return {slot: e for slot, e in kept.items() if not _has_lost_service(e, present, rules)}
 
 
 def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: PlacementRules) -> bool:
@@ -199,8 +139,7 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
     If the hub never learned of the takeover, this device may get no assignment that omits it.
     """
     newest = rules.deployments[place.deployment]
-    signed = rules.deployment_for_replica(place)
-    workload = limits.workload_of_replica(place, signed) if signed else None
+    workload = rules.workload(place)
     if workload is None or workload.failover == "none" or place.term <= 1:
         return False
     planned = rules.device.planned
@@ -213,7 +152,7 @@ def _has_lost_service(
 ) -> bool:
     """Return whether a job needs a service's volume, but no such service is on this device."""
     signed = rules.deployment_for_replica(place)
-    job = limits.workload_of_replica(place, signed) if signed else None
+    job = rules.workload(place)
     if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):
         return False
     services = volumes.services_sharing_volume(signed.workloads, job)
@@ -221,8 +160,7 @@ def _has_lost_service(
 
 
 def _is_autoscaled(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    signed = rules.deployment_for_replica(place)
-    workload = limits.workload_of_replica(place, signed) if signed else None
+    workload = rules.workload(place)
     return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
 
 
@@ -235,10 +173,7 @@ def _rollback_removes(place: ReplicaPlace, newest: Deployment, rules: PlacementR
     signed = rules.deployment_for_replica(back) if newest.fallback else None
     if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False
-    workload = limits.workload_of_replica(back, signed)
-    if workload is None or limits.replica_id_problem(back, workload, rules.device):
-        return True
-    return limits.check_device_eligibility(back, signed, rules.device) is not None
+    return not rules.allows(back)
 
 
 def _refuse_removal(place: ReplicaPlace) -> Refused:

@@ -3,6 +3,13 @@
 The inputs are the operator's signed deployments, the hub's replica assignment, the site's failover
 decisions, and the revisions that failed their health checks on this device. `node.desired.agent`
 saves the result before anything acts on it.
+
+Three questions are answered for each replica:
+
+1. Does it belong on this device? `node.desired.assigned.owner`
+2. At which revision? `node.rollout.revision_choice.choose_revision`
+3. Must it wait or stop? `node.reconcile.holds.holds`. The holds that block an update are found
+   here, because they decide which revision is saved.
 """
 
 from collections.abc import Mapping
@@ -12,12 +19,17 @@ from msgspec import Struct, field, structs
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
 from edge.trust import Refused
-from node.containers.replica import OtherRuns
+from node.containers.replica import Hold, OtherRuns
 from node.desired import assigned, desired_replicas, update_order
 from node.desired.observed import ObservedState
+from node.rollout import revision_choice
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
+from node.rollout.revision_choice import Candidates, RevisionChoice
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
+
+WINDOW_HOLD = Hold("window", "blocks update", "waiting for the maintenance window")
+PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
 
 
 class DataDecision(Struct, frozen=True, kw_only=True):
@@ -69,60 +81,94 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     unreadable: AssignedReplicas
     """Replicas whose newest deployment revision is corrupt on disk; they keep running."""
     assignment: Assignment | None
+    removed: tuple[ReplicaPlace, ...] = ()
+    """Replicas that ran here, and that the newest revision in an offline bundle no longer has."""
     rollback_policy: RollbackPolicy
     site: FailoverDecision
     observed: ObservedState = field(default_factory=ObservedState)
     """The replicas' latest state, which updates of their dependants wait for."""
 
 
-class DesiredState(Struct, frozen=True, kw_only=True):
+class HeldUpdate(Struct, frozen=True):
+    """A change of revision that must wait; the replica keeps running meanwhile."""
+
+    place: ReplicaPlace
+    hold: Hold
+
+
+class DesiredState(Struct, kw_only=True):
     """The replicas that this device should run, and the pending changes."""
 
-    places: dict[str, ReplicaPlace]
-    offered: frozenset[str]
+    places: dict[str, ReplicaPlace] = {}
+    offered: set[str] = set()
     """Replicas assigned by the hub, before failover is applied."""
-    given_up: frozenset[str]
+    given_up: set[str] = set()
     """Replicas that this device took over in a failover, but an operator has since removed."""
-    deferred: AssignedReplicas
-    """Revision changes that wait for their maintenance window."""
-    disruptive_updates: AssignedReplicas
+    held_updates: dict[str, HeldUpdate] = {}
+    disruptive_updates: dict[str, ReplicaPlace] = {}
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
-    awaiting_permit: AssignedReplicas
-    """Updates that the disruption budget does not allow yet; the old replicas keep running."""
-    awaiting_dependencies: AssignedReplicas
-    """Updates that wait for a dependency (``needs``); the old replicas keep running."""
-    blocked_by: Mapping[str, str]
-    """Replica ID → the workload that its update waits for."""
-    refused: tuple[Refused, ...]
+    refused: tuple[Refused, ...] = ()
 
 
 def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
-    """Return the replicas to run, after applying assignment, failover and rollback."""
-    limits = inputs.rollback_policy.limits
-    site = inputs.site
-    validated = assigned.apply_replica_assignment(inputs.places, inputs.assignment, limits)
-    offered = frozenset(validated.places)
-    given_up = frozenset(site.ownership.ours) & inputs.places.keys() - offered
-    validated = assigned.apply_failover(validated, inputs.places, limits)
-    places = {**inputs.unreadable, **validated.places}
-    places = inputs.rollback_policy.roll_back_failed_revisions(places, inputs.places)
-    blocked = update_order.blocked_updates(places, inputs.places, limits.revisions, inputs.observed)
-    held = {slot: places[slot] for slot in blocked}
-    updates = {s: e for s, e in places.items() if s not in held and _needs_permit(e, inputs)}
-    waiting = {s: each for s, each in updates.items() if (s, each.version) not in site.permits}
-    for slot, each in (held | waiting).items():
-        places[slot] = structs.replace(each, version=inputs.places[slot].version)
-    return DesiredState(
-        places=places,
-        offered=offered,
-        given_up=given_up,
-        deferred=validated.deferred,
-        disruptive_updates=updates,
-        awaiting_permit=waiting,
-        awaiting_dependencies=held,
-        blocked_by=blocked,
-        refused=validated.refused,
+    """Return the replicas to run, each at the revision that it may run now."""
+    policy = inputs.rollback_policy
+    ownership = inputs.site.ownership
+    checked = assigned.check_assignment(
+        inputs.assignment, inputs.places, inputs.removed, policy.limits
     )
+    state = DesiredState()
+    choices = {
+        slot: _choose((revision_choice.current_candidate(place),), place, policy)
+        for slot, place in inputs.unreadable.items()
+    }
+    for slot in sorted({*checked.offers, *checked.kept, *ownership.ours}):
+        choice = _choose(checked.candidates(slot), checked.current.get(slot), policy)
+        state.refused += choice.refused
+        if place := choice.place:
+            state.offered.add(slot)
+            choice.place = structs.replace(place, term=ownership.ours.get(slot, place.term))
+        was_here = slot in inputs.places
+        owner = assigned.owner(slot, ownership, is_assigned=place is not None, was_here=was_here)
+        if owner == "assignment":
+            choices[slot] = choice
+        elif owner == "takeover":
+            choices[slot] = choose_takeover(slot, ownership.ours[slot], policy)
+            state.refused += choices[slot].refused
+    state.refused += checked.refused
+    state.given_up = (ownership.ours.keys() & inputs.places.keys()) - state.offered
+    _add_replicas(state, choices, inputs)
+    return state
+
+
+def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionChoice:
+    """Choose the revision at which this device would take over a neighbour's replica."""
+    return _choose(revision_choice.takeover_candidates(slot, term, policy.limits), None, policy)
+
+
+def _choose(
+    candidates: Candidates, current: ReplicaPlace | None, policy: RollbackPolicy
+) -> RevisionChoice:
+    return revision_choice.choose_revision(candidates, current, policy.limits, policy.bake.state)
+
+
+def _add_replicas(
+    state: DesiredState, choices: Mapping[str, RevisionChoice], inputs: DesiredStateInput
+) -> None:
+    """Add each replica at its chosen revision, or at its present one if a hold blocks that."""
+    revisions = inputs.rollback_policy.limits.revisions
+    chosen = {slot: each.place for slot, each in choices.items() if each.place}
+    for slot, place in chosen.items():
+        if deferred := choices[slot].deferred:
+            state.held_updates[slot] = HeldUpdate(deferred, WINDOW_HOLD)
+        before = inputs.places.get(slot, place)
+        hold = update_order.dependency_hold(before, chosen, revisions, inputs.observed)
+        if hold is None and _needs_permit(place, inputs):
+            state.disruptive_updates[slot] = place
+            hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
+        if hold:
+            state.held_updates[slot] = HeldUpdate(place, hold)
+        state.places[slot] = structs.replace(place, version=before.version) if hold else place
 
 
 def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:

@@ -6,7 +6,7 @@ worse than none. A running replica keeps running while a newer version of a secr
 
 import hashlib
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -18,7 +18,7 @@ from edge.names import DeploymentName, Slot
 from edge.placement import substitution, volumes
 from edge.rollout import order
 from edge.runs import dependencies
-from node.containers.replica import OtherRuns, Replica, Seed
+from node.containers.replica import Hold, OtherRuns, Replica, Seed
 from node.rollout.limits import DeviceStatus, workload_of_replica
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
@@ -42,7 +42,7 @@ def build_replicas(
         workload = workload_of_replica(place, deployment) if deployment else None
         if deployment is None or workload is None:
             continue
-        missing = [e for e in secret_names(place.deployment, workload) if e not in secret_versions]
+        holds = _secret_holds(secret_names(place.deployment, workload), secret_versions)
         workload = secret_files.without_seeds(workload)
         names = secret_names(place.deployment, workload)
         seeding = volumes.volume_init_jobs(deployment.workloads) if workload.run else ()
@@ -53,7 +53,7 @@ def build_replicas(
             workload=workload,
             term=place.term,
             secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
-            waits_for=f"waiting for secret {', '.join(missing)}" if missing else "",
+            holds=holds,
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
             starts_first=starts_new_before_stopping_old(place, revisions),
@@ -65,6 +65,11 @@ def build_replicas(
         )
         result.append(replica)
     return tuple(result)
+
+
+def _secret_holds(needed: Iterable[str], stored: Mapping[str, int]) -> tuple[Hold, ...]:
+    missing = ", ".join(name for name in needed if name not in stored)
+    return (Hold("secret", "blocks start", f"waiting for secret {missing}"),) if missing else ()
 
 
 def _seeds(workload: Workload, deployment: Deployment) -> tuple[Seed, ...]:
@@ -107,7 +112,8 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     damaged.
     """
     if missing := substitution.missing_label(replica.workload, labels):
-        return replace(replica, waits_for=f"label {missing} is missing on this device")
+        hold = Hold("label", "blocks start", f"label {missing} is missing on this device")
+        return replace(replica, holds=(hold, *replica.holds))
     workload = substitution.substitute_workload_labels(replica.workload, labels)
     return replace(replica, workload=workload)
 
@@ -162,28 +168,6 @@ def _with_progress(replica: Replica, ended: int, note: str | None) -> Replica:
     if replica.fills_volume:  # it still waits for its lease, but only its own record counts
         return replace(replica, note=None if note is None else "")
     return replace(replica, ended=max(replica.ended, ended), note=note)
-
-
-def apply_start_conditions(
-    replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
-) -> tuple[Replica, ...]:
-    """Record why each replica must wait to start, and drop replicas whose lease has expired."""
-    return tuple(
-        replace(each, waits_for=each.waits_for or waits[each.slot]) if each.slot in waits else each
-        for each in replicas
-        if each.slot not in lapsed
-    )
-
-
-def stop_replicas(replicas: Iterable[Replica], reasons: Mapping[str, str]) -> Iterator[Replica]:
-    """Pause these services, so that each gets its own stop signal and time, and start no job."""
-    for each in replicas:
-        if not (reason := reasons.get(each.slot)):
-            yield each
-        elif each.workload.run:
-            yield replace(each, waits_for=reason)
-        else:
-            yield replace(each, pause_reason=reason, is_outage=True)
 
 
 def with_secret_versions(replica: Replica, versions: Mapping[str, int]) -> Replica:

@@ -14,33 +14,33 @@ from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
+from node.containers.replica import Hold
 from node.desired.desired_replicas import DeploymentsByRevision
 from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, workload_of_replica
 
 
-def blocked_updates(
+def dependency_hold(
+    before: ReplicaPlace,
     places: AssignedReplicas,
-    current: AssignedReplicas,
     revisions: DeploymentsByRevision,
     observed: ObservedState,
-) -> dict[str, str]:
-    """Map the ID of each replica whose update must wait to the workload that it waits for.
+) -> Hold | None:
+    """Return the hold on a replica's update if a workload that it needs is not ready.
 
-    ``places`` are the replicas at their new revisions, and ``current`` at their present ones.
+    ``before`` is the replica at its present revision; ``places`` has all at their new ones.
     """
-    blocked = {}
-    for slot, place in places.items():
-        before = current.get(slot, place)
-        old, new = (revisions.get((each.deployment, each.version)) for each in (before, place))
-        if before.version >= place.version or old is None or new is None:
-            continue
-        awaited = _awaited_workloads(new, place.workload, workload_of_replica(before, old))
-        for needed, condition in awaited:
-            if not _is_ready(needed, condition, new, places, observed):
-                blocked[slot] = needed.name
-                break
-    return blocked
+    place = places[before.slot]
+    old = revisions.get((before.deployment, before.version))
+    new = revisions.get((place.deployment, place.version))
+    if before.version >= place.version or old is None or new is None:
+        return None
+    awaited = _awaited_workloads(new, place.workload, workload_of_replica(before, old))
+    for needed, condition in awaited:
+        if not _is_ready(needed, condition, new, places, observed):
+            reason = f"revision {place.version} is waiting for {needed.name}"
+            return Hold("needs", "blocks update", reason)
+    return None
 
 
 def _awaited_workloads(

@@ -20,17 +20,19 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.desired import active_hours
 from node.desired.agent import Agent
+from node.desired.decide import FailoverDecision, HeldUpdate
 from node.desired.observed import ObservedState
 from node.reconcile import (
     health,
+    holds,
     job_step,
     outcome,
     planner,
     shared_networks,
-    start_order,
     storage_limits,
 )
 from node.reconcile.backends import Readiness
+from node.reconcile.holds import HoldInput
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
@@ -49,6 +51,9 @@ class DesiredReplicas(Struct, frozen=True, kw_only=True):
     blue: tuple[Replica, ...]
     standbys: tuple[Replica, ...]
     promoted: frozenset[str]
+    site: FailoverDecision
+    """The decision that the replicas result from; a later one may lack their holds."""
+    held_updates: Mapping[str, HeldUpdate]
 
 
 class PassResult(Struct, frozen=True, kw_only=True):
@@ -97,6 +102,8 @@ class ReconcilerCore(Struct, kw_only=True):
             standbys=agent.standby_replicas(),
             blue=agent.blue_replicas(),
             promoted=agent.rollouts.promoted_replicas(),
+            site=agent.site_decision,
+            held_updates=agent.held_updates,
         )
 
     def record_listing(self, snapshot: RuntimeSnapshot, finished: AbstractSet[str]) -> None:
@@ -184,31 +191,38 @@ class ReconcilerCore(Struct, kw_only=True):
     def _prepare_replicas(
         self, desired: DesiredReplicas, digests: Mapping[str, str]
     ) -> tuple[tuple[Replica, ...], tuple[Replica, ...]]:
-        """Return the blue and the current replicas, with secrets, job attempts and waits."""
+        """Return the blue and the current replicas, with secrets, job attempts and holds."""
         containers = self.snapshot.containers
         busy = self.in_flight.unsettled_replicas
         blue, current = self.secrets.pin_secrets(desired.blue, desired.current, containers, digests)
         current = self.runs.advance(current, containers, busy, self.history)
         self.runs.prune(self.agent.active_deployments())
-        current = self._apply_active_hours(current)
         blue = shared_networks.assign_network_owners(blue, containers, self.host)
         current = shared_networks.assign_network_owners(current, containers, self.host)
-        current = start_order.wait_for_dependencies(current, self.statuses, containers, self.host)
-        current = start_order.wait_for_removed_workloads(current, containers)
+        inputs = HoldInput(
+            host=self.host,
+            replicas=current,
+            containers=containers,
+            statuses={each.slot: each for each in self.statuses},
+            deployments=self.agent.ledger.deployments,
+            site=desired.site,
+            held_updates=desired.held_updates,
+            evicted=self.agent.evicted,
+            wall=self._track_active_hours(current),
+        )
+        blue = tuple(replace(each, holds=holds.holds(each, inputs)) for each in blue)
+        current = tuple(replace(each, holds=holds.holds(each, inputs)) for each in current)
         return blue, current
 
-    def _apply_active_hours(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
-        """Return the replicas, with those outside their active hours paused."""
+    def _track_active_hours(self, replicas: tuple[Replica, ...]) -> float | None:
+        """Note when active hours next start or end; return the time, if it is needed and known."""
         self._hours_at = float("inf")
         if all(each.workload.hours is None for each in replicas):
-            return replicas
-        running = {e.slot for e in self.snapshot.containers if e.is_running}
+            return None
         now = self.runs.now()
         if (next_at := active_hours.next_start_or_stop_time(replicas, now.wall)) is not None:
             self._hours_at = now.since_boot + next_at - now.wall
-        return active_hours.pause_outside_active_hours(
-            replicas, now.wall, running, has_clock=now.has_clock
-        )
+        return now.wall if now.has_clock else None
 
     def _planner_input(
         self, desired: DesiredReplicas, replicas: Iterable[Replica], measured: PlannerInput
@@ -267,7 +281,8 @@ class ReconcilerCore(Struct, kw_only=True):
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses
             self.request_report()
-            if self.agent.blocked_by or any(e.workload.needs for e in self.agent.replicas()):
+            has_needs = any(each.workload.needs for each in self.agent.replicas())
+            if has_needs or self.agent.updates_held_by("needs"):
                 self.request_replan()  # a replica that others need may be healthy now
 
     def _publish_observed(self, plan: ReconcilePlan) -> None:
@@ -293,7 +308,7 @@ class ReconcilerCore(Struct, kw_only=True):
             yield verdict_at
         if (expires_at := self.agent.rollouts.next_old_replica_expiry()) is not None:
             yield expires_at
-        if self.agent.deferred:
+        if self.agent.updates_held_by("window"):
             yield now + UPDATE_WINDOW_POLL_INTERVAL
 
 

@@ -37,10 +37,12 @@ from node.containers.actions import (
 from node.containers.config import config_mounts
 from node.containers.container_spec import HostSettings
 from node.containers.replica import (
+    HOURS_HOLD,
     STARTABLE_STATES,
     TRANSIENT_STATES,
     Container,
     HealthVerdict,
+    Hold,
     Replica,
 )
 from node.reconcile import backoff
@@ -148,8 +150,8 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
 
 def plan_replica(inputs: ReplicaStepInput) -> ReplicaStep:
     """Return the next container actions and the status of a service's replica."""
-    if inputs.replica.pause_reason:
-        return _paused(inputs)
+    if hold := inputs.replica.hold("stops"):
+        return _paused(inputs, hold)
     if inputs.current and inputs.current.is_running:
         if inputs.storage_violation:  # at once: the disk may fill up during a backoff
             gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
@@ -180,13 +182,13 @@ def _describe_missing_devices(inputs: ReplicaStepInput) -> str:
     return f"waiting for {current.missing_devices[0]}, which is not connected to this device"
 
 
-def _paused(inputs: ReplicaStepInput) -> ReplicaStep:
+def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:
     """Return the actions and status for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
-    reason = inputs.replica.pause_reason
+    reason = hold.reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
-    if inputs.replica.is_outage:
+    if hold.code != HOURS_HOLD:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.reusable_container is None and not inputs.has_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)

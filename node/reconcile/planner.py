@@ -35,7 +35,7 @@ from node.containers.replica import (
     Replica,
     RuntimeSnapshot,
 )
-from node.reconcile import backends, backoff, job_step, next_step, standby
+from node.reconcile import backends, backoff, holds, job_step, next_step, standby
 from node.reconcile.backends import Readiness
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.next_step import ReplicaStep, ReplicaStepInput
@@ -204,7 +204,7 @@ class _Planner:
         process_key = current.process_key if current else ""
         verdict = self.observed.verdicts.get(process_key)
         excess = self.observed.storage_violations.get(current.id, "") if current else ""
-        if replica.pause_reason:  # being stopped for a pause is not a failure
+        if replica.hold("stops"):  # being stopped for a pause is not a failure
             record = RestartRecord(
                 subject=record.subject, reported=record.reported, reported_at=record.reported_at
             )
@@ -312,7 +312,7 @@ class _Planner:
             since=record.reported_at,
             restarts=record.restarts,
             proved=replica.has_baked,
-            reason=step.reason or replica.update_note or self.blue_notes.get(replica.slot, ""),
+            reason=step.reason or _update_note(replica) or self.blue_notes.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
             old_running=not (job or step.is_healthy) and self._is_old_container_running(replica),
@@ -321,6 +321,7 @@ class _Planner:
         if record.exit_code is not None:
             exited = conditions.create(conditions.EXIT, str(record.exit_code))
             status = conditions.add(status, exited)
+        status = conditions.add(status, *holds.hold_conditions(replica, step.state))
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
 
@@ -524,6 +525,12 @@ class _Planner:
         """Return the restart history for ``key``, or a new one if its revision or spec changed."""
         record = self.history.get(key, RestartRecord())
         return record if record.subject == subject else RestartRecord(subject=subject)
+
+
+def _update_note(replica: Replica) -> str:
+    """Return the dependency that an update waits for. The hub explains windows and budgets."""
+    hold = replica.hold("blocks update")
+    return hold.reason if hold and hold.code == "needs" else ""
 
 
 def _is_run(container: Container) -> bool:

@@ -164,7 +164,7 @@ def _sample(
     return RotationSample(
         status=status,
         process_key=record.process_key,
-        has_values=has_values or bool(replica.pause_reason),
+        has_values=has_values or replica.hold("stops") is not None,
         failures=record.consecutive_failures,
         probed_at=math.inf if probe is None else (None if probe.failures else probe.counted_at),
         problem=record.problem or status.reason or (probe.reason if probe else ""),

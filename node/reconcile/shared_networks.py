@@ -17,18 +17,13 @@ from node.containers.replica import Container, Replica
 def assign_network_owners(
     replicas: Sequence[Replica], containers: Sequence[Container], host: HostSettings
 ) -> tuple[Replica, ...]:
-    """Give each replica with ``network_from`` its owner's container, or make it wait for one."""
-    result = []
-    for replica in replicas:
-        name = replica.workload.network_from
-        if not name:
-            result.append(replica)
-        elif owner := _running_owner(replica, replicas, containers, host):
-            result.append(replace(replica, network_owner=owner))
-        else:
-            reason = replica.waits_for or f"waiting for the network of {name}"
-            result.append(replace(replica, waits_for=reason))
-    return tuple(result)
+    """Give each replica with ``network_from`` its owner's container, if that is running."""
+    return tuple(
+        replace(replica, network_owner=_running_owner(replica, replicas, containers, host))
+        if replica.workload.network_from
+        else replica
+        for replica in replicas
+    )
 
 
 def _running_owner(

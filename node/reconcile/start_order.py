@@ -11,8 +11,6 @@ Running containers are left alone. `node.desired.update_order` delays their upda
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from msgspec.structs import replace
-
 from edge.model import ReplicaStatus
 from edge.placement import volumes
 from edge.runs import dependencies
@@ -22,60 +20,32 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
 
 
-def wait_for_dependencies(
-    replicas: Iterable[Replica],
-    statuses: Iterable[ReplicaStatus],
-    containers: Sequence[Container],
-    host: HostSettings,
-) -> tuple[Replica, ...]:
-    """Mark each replica as waiting if its dependencies (``needs``) are not ready.
-
-    ``statuses`` come from the last pass. `node.runs` orders the steps of a workflow.
-    """
-    desired = tuple(replicas)
-    by_slot = {each.slot: each for each in statuses}
-    result = []
-    for replica in desired:
-        awaited = ""
-        if replica.workload.needs and not replica.waits_for:
-            siblings = [each for each in desired if each.deployment == replica.deployment]
-            awaited = _awaited_dependency(replica, siblings, by_slot, containers, host)
-        result.append(replace(replica, waits_for=f"waiting for {awaited}") if awaited else replica)
-    return tuple(result)
-
-
-def wait_for_removed_workloads(
-    replicas: Iterable[Replica], containers: Iterable[Container]
-) -> tuple[Replica, ...]:
-    """Make replicas with writable volumes wait until removed workloads have stopped.
+def awaited_removal(
+    replica: Replica, replicas: Iterable[Replica], containers: Iterable[Container]
+) -> str:
+    """Return a removed workload's replica that must stop before this one writes a volume, or "".
 
     A renamed database must not open its volume while its old container still has it.
     """
-    wanted = tuple(replicas)
-    workloads = {(each.deployment, each.workload.name) for each in wanted}
-    removed = (each for each in containers if (each.deployment, each.workload) not in workloads)
-    stopping = {each.deployment: each.slot for each in removed if each.is_running}
-    return tuple(
-        replace(each, waits_for=f"waiting for {stopping[each.deployment]} to stop")
-        if each.deployment in stopping
-        and volumes.writable_mount_sources(each.workload)
-        and not each.waits_for
-        else each
-        for each in wanted
-    )
+    if not volumes.writable_mount_sources(replica.workload):
+        return ""
+    wanted = {each.workload.name for each in replicas if each.deployment == replica.deployment}
+    running = (e for e in containers if e.deployment == replica.deployment and e.is_running)
+    return max((each.slot for each in running if each.workload not in wanted), default="")
 
 
-def _awaited_dependency(
+def awaited_dependency(
     replica: Replica,
-    siblings: Sequence[Replica],
+    replicas: Iterable[Replica],
     statuses: Mapping[str, ReplicaStatus],
     containers: Sequence[Container],
     host: HostSettings,
 ) -> str:
     """Return the first workload that a replica must wait for, or "".
 
-    ``siblings`` are the deployment's local replicas.
+    ``statuses`` come from the last pass. `node.runs` orders the steps of a workflow.
     """
+    siblings = [each for each in replicas if each.deployment == replica.deployment]
     started = [e for e in containers if e.slot == replica.slot and e.started_at]
     running = {each.slot for each in containers if each.is_running}
 

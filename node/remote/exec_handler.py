@@ -6,7 +6,7 @@ from edge.errors import ConfigError
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import secret_mounts
-from node.desired.agent import EVICTION_REASON
+from node.reconcile.holds import EVICTION_REASON
 from node.remote.call import RemoteCall, workload_to_authorize_container
 from node.remote.exec_output import forward_output
 from node.remote.podman import exec_session

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.names import Slot, deployment_of
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
@@ -14,6 +15,7 @@ from node.desired.agent import Agent
 from node.failover import takeover_order
 from node.failover.models import FailoverInput
 from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT, FailoverStateMachine
+from node.reconcile.holds import DATA_STOP_HOLD
 from node.replication import admission
 from node.replication.inputs import LocalReplicas, PeerData, UnitInput
 from node.replication.models import Unit
@@ -168,10 +170,9 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         statuses = {each.slot: each for each in observed.statuses if each.slot in slots}
         services = [e for e, w in spec.workloads.items() if w.run is None and e in places]
         stops = agent.site_decision.data.stops
-        is_confirmed = all(
-            e in statuses and statuses[e].state == "waiting" and statuses[e].reason == stops.get(e)
-            for e in services
-        )
+        waiting = (e for e in statuses.values() if e.state == "waiting" and e.slot in stops)
+        held = {e.slot for e in waiting if conditions.find(e, conditions.HOLD, DATA_STOP_HOLD)}
+        is_confirmed = held.issuperset(services)
         failing = (e for e in statuses.values() if e.state in FAILING_STATES)
         checks = (each.health for each in spec.workloads.values() if each.health)
         is_busy = not observed.busy.isdisjoint(slots)

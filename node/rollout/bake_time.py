@@ -26,7 +26,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.model import Failure
+from edge.model import Failure, ReplicaPlace
 from edge.names import Counter, Short, SlotName, deployment_of
 from edge.rollout.health_timer import HealthTimer
 from node.rollout import failures
@@ -69,6 +69,11 @@ class BakeState(
     """Replica ID → the revision that ran before the update that is now being watched."""
     elders: dict[SlotName, BlueReplica] = {}
     """The old (blue) replicas of blue-green rollouts."""
+
+    def blue_revision(self, place: ReplicaPlace) -> int:
+        """Return the old (blue) revision that still runs beside a replica, or 0."""
+        blue = self.elders.get(place.slot)
+        return blue.version if blue and blue.beside == place.version else 0
 
 
 class BakeCriteria(Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """Checks whether a replica may run on this device, under the operator's signed placement rules.
 
 A replica is refused if it violates its revision's required labels, sites or replica count.
-`node.desired.assigned` applies these checks to all replicas that the hub assigns.
+`node.rollout.revision_choice` applies these checks to every revision that a replica might run.
 """
 
 from collections.abc import Mapping
@@ -75,19 +75,27 @@ class PlacementRules(Struct, frozen=True, kw_only=True):
             return newest
         return self.revisions.get((place.deployment, place.version))
 
+    def workload(self, place: ReplicaPlace) -> Workload | None:
+        """Return a replica's workload in its own revision, or None if that is not stored."""
+        signed = self.deployment_for_replica(place)
+        return workload_of_replica(place, signed) if signed else None
 
-def check_placement_rules(place: ReplicaPlace, limits: PlacementRules) -> Refused | None:
-    """Return a refusal if a replica violates its revision's signed placement rules, else None."""
-    signed = limits.deployment_for_replica(place)
+    def allows(self, place: ReplicaPlace) -> bool:
+        """Return whether a replica's revision is stored and lets it run on this device."""
+        return not placement_problem(place, self)
+
+
+def placement_problem(place: ReplicaPlace, rules: PlacementRules) -> str:
+    """Return how a replica violates its revision's signed placement rules, or ""."""
+    signed = rules.deployment_for_replica(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return refuse_placement(place, f"this device has no signed {about}")
+        return f"this device has no signed {about}"
     workload = workload_of_replica(place, signed)
     if workload is None:
-        return refuse_placement(place, f"the deployment has no workload {place.workload!r}")
-    if problem := replica_id_problem(place, workload, limits.device):
-        return refuse_placement(place, problem)
-    return check_device_eligibility(place, signed, limits.device)
+        return f"the deployment has no workload {place.workload!r}"
+    problem = _replica_id_problem(place, workload, rules.device)
+    return problem or _eligibility_problem(workload, signed, rules.device)
 
 
 def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bool = True) -> bool:
@@ -101,8 +109,7 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     newest = limits.deployments.get(place.deployment)
     workload = workload_of_replica(place, newest) if newest else None
     if newest and not (workload or is_updated) and place.version == newest.fallback:
-        own = limits.deployment_for_replica(place)
-        workload = workload_of_replica(place, own) if own else None
+        workload = limits.workload(place)
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
         return False
     return planned.term < place.term or planned.node == limits.device.name
@@ -113,7 +120,7 @@ def workload_of_replica(place: ReplicaPlace, deployment: Deployment) -> Workload
     return next((each for each in deployment.workloads if each.name == place.workload), None)
 
 
-def replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
+def _replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
     """Return why a replica ID is invalid for this workload and device, or "" if it is valid."""
     match = SLOT.fullmatch(place.slot)
     owner = (place.deployment, place.workload)
@@ -128,20 +135,13 @@ def replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceSt
     return ""
 
 
-def check_device_eligibility(
-    place: ReplicaPlace, signed: Deployment, status: DeviceStatus
-) -> Refused | None:
-    """Return a refusal if the device's site or labels do not suit the workload.
-
-    The workloads that it must be co-located with are checked too.
-    """
-    workload = workload_of_replica(place, signed)
-    for member in colocation.colocated_workloads(signed, workload) if workload else ():
+def _eligibility_problem(workload: Workload, signed: Deployment, status: DeviceStatus) -> str:
+    """Return why the device's site or labels do not suit a workload or its co-location group."""
+    for member in colocation.colocated_workloads(signed, workload):
         problem = placement.eligible(member, site=SiteName(status.site), labels=dict(status.labels))
         if problem:
-            prefix = "" if member is workload else f"{member.name}: "
-            return refuse_placement(place, f"{prefix}{problem}")
-    return None
+            return problem if member is workload else f"{member.name}: {problem}"
+    return ""
 
 
 def refuse_placement(place: ReplicaPlace, problem: str) -> Refused:

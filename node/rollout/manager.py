@@ -70,7 +70,8 @@ class RolloutManager(Struct, kw_only=True):
     """Whether the neighbours' reports are still to be fetched; cleared by `node.bundles`."""
     targets: tuple[ReplicaPlace, ...] = ()
     """The replicas at the revisions that they will run once every wave is open."""
-    _removed: tuple[ReplicaPlace, ...] = ()
+    removed: tuple[ReplicaPlace, ...] = ()
+    """Replicas that ran here, and that the newest revision in an offline bundle no longer has."""
 
     def load(self) -> None:
         """Load the state of rollout health checks from disk, and count this daemon start."""
@@ -80,7 +81,7 @@ class RolloutManager(Struct, kw_only=True):
             self._emit_failed(failure)
         self.proofs.restore(folder.load(PEER_HEALTH_FILE) or [])
         if self.is_ahead and (saved := folder.load(OFFLINE_FILE)):
-            self._removed = saved.removed
+            self.removed = saved.removed
 
     @property
     def is_ahead(self) -> bool:
@@ -88,10 +89,10 @@ class RolloutManager(Struct, kw_only=True):
         assignment = self._ledger.assignment
         return assignment is not None and assignment.ahead
 
-    def current_assignment(
+    def track_assignment(
         self, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
-        """Return the assignment, without the parts of an offline bundle that must still wait."""
+        """Update `targets` and `removed`; return the assignment, for a bundle with takeovers."""
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
             self.targets = assignment.replicas if assignment else ()
@@ -100,12 +101,12 @@ class RolloutManager(Struct, kw_only=True):
 
         assignment = offline.with_takeovers(assignment, current, rules)
         self.targets = assignment.replicas
-        self._removed = offline.removed_replicas((*self._removed, *current.values()), rules)
+        self.removed = offline.removed_replicas((*self.removed, *current.values()), rules)
         with suppress(StoreError):  # a full disk must not prevent a rollback
             self.device.store.state.save_if_changed(
-                OFFLINE_FILE, OfflineState(removed=self._removed)
+                OFFLINE_FILE, OfflineState(removed=self.removed)
             )
-        return offline.current_assignment(assignment, current, self._removed, rules)
+        return assignment
 
     def save_peer_health(self) -> None:
         """Save the other devices' results if there are new ones."""

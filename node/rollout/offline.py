@@ -10,8 +10,8 @@ then does what the hub would have done, based on its neighbours' signed reports:
   rollback.
 - A replica that this device took over by failover is updated here, like an assigned one.
 
-The result is checked like any assignment from the hub. Only a device with such an assignment
-imports this module.
+This module only lists candidates, which `node.rollout.revision_choice` checks like the hub's. Only
+a device with such an assignment imports it.
 """
 
 from collections.abc import Iterable
@@ -20,8 +20,9 @@ from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
-from node.rollout import limits, revision_rules
+from node.rollout import limits, revision_choice, revision_rules
 from node.rollout.limits import AssignedReplicas, PlacementRules
+from node.rollout.revision_choice import Candidate, Candidates
 
 
 def removed_replicas(
@@ -32,7 +33,7 @@ def removed_replicas(
         place.slot: place
         for place in places
         if (newest := _in_rollout(place, rules)) and place.version == newest.fallback
-        if not _is_allowed(replace(place, version=newest.version), rules)
+        if not rules.allows(replace(place, version=newest.version))
     }
     return tuple(place for _, place in sorted(removed.items()))
 
@@ -47,58 +48,55 @@ def with_takeovers(
         for slot, place in sorted(current.items())
         if slot not in assigned and limits.is_taken_over(place, rules)
     )
-    allowed = (each for each in taken_over if _is_allowed(each, rules))
+    allowed = filter(rules.allows, taken_over)
     return replace(ahead, replicas=(*ahead.replicas, *allowed))
 
 
-def current_assignment(
+def bundle_candidates(
     ahead: Assignment,
     current: AssignedReplicas,
     removed: Iterable[ReplicaPlace],
     rules: PlacementRules,
-) -> Assignment:
-    """Return the part of an assignment that applies now."""
-    chosen = (_choose_revision(each, current.get(each.slot), rules) for each in ahead.replicas)
-    places = {each.slot: each for each in chosen if each is not None}
+) -> dict[str, Candidates]:
+    """Return the candidates of each replica that may run now, by replica ID."""
+    offers = {
+        place.slot: candidates
+        for place in ahead.replicas
+        if (candidates := _candidates(place, current.get(place.slot), rules))
+    }
     for place in removed:
         newest = rules.deployments[place.deployment]
         is_waiting = place.slot in current and not _may_begin(newest, rules)
-        if (is_waiting or _must_roll_back(newest, rules)) and _is_allowed(place, rules):
-            places.setdefault(place.slot, place)
-    return replace(ahead, replicas=tuple(places.values()))
+        if (is_waiting or _must_roll_back(newest, rules)) and rules.allows(place):
+            offers.setdefault(place.slot, (Candidate(place, "bundle"),))
+    return offers
 
 
-def _choose_revision(
+def _candidates(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
-) -> ReplicaPlace | None:
-    """Return the replica at the revision that it should run now, or None if it should not run."""
+) -> Candidates:
     newest = _in_rollout(place, rules)
     gates = rules.device.rollout_gates
-    if newest is None or place.version != newest.version:
-        return place
-    if (place.slot, place.version) in gates.failed_slots:
-        return place  # `node.rollout.rollback` decides what runs instead
-    fallback = replace(place, version=newest.fallback)
-    target = fallback if _is_allowed(fallback, rules) else None
-    if current is not None and current.version == place.version:
-        can_roll_back = rules.deployment_for_replica(fallback) is not None
-        return target if can_roll_back and _must_roll_back(newest, rules) else place
-    if _may_begin(newest, rules, has_window=False):
-        return place
-    if current is not None:
-        return replace(place, version=current.version)
-    return None if gates.is_catching_up else target
+    has_failed = (place.slot, place.version) in gates.failed_slots
+    if newest is None or place.version != newest.version or has_failed:
+        return (revision_choice.assigned_candidate(place, current, rules),)
+    target = replace(place, version=newest.fallback)
+    is_updated = current is not None and current.version == place.version
+    if is_updated and rules.deployment_for_replica(target) and _must_roll_back(newest, rules):
+        return (Candidate(target, "bundle"),) if rules.allows(target) else ()
+    waiting = replace(place, version=current.version) if current else target
+    if gates.is_catching_up:
+        return (Candidate(waiting, "bundle"),) if current else ()
+    if current or rules.allows(target):
+        return Candidate(place, "bundle"), Candidate(waiting, "fallback")
+    return (Candidate(place, "bundle"),)
 
 
-def _may_begin(newest: Deployment, rules: PlacementRules, *, has_window: bool = True) -> bool:
-    """Return whether this device may begin a revision; ``has_window`` also checks the time."""
+def _may_begin(newest: Deployment, rules: PlacementRules) -> bool:
+    """Return whether this device may replace running replicas with a revision now."""
     gates = rules.device.rollout_gates
-    name = rules.device.name
-    has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
-    if has_failed or gates.is_catching_up:
-        return False
-    decision = revision_rules.check_update(newest, gates, name, is_running=has_window)
-    return decision == revision_rules.REVISION_ALLOWED
+    obstacle = revision_rules.check_update(newest, gates, rules.device.name, is_running=True)
+    return obstacle is None and not gates.is_catching_up
 
 
 def _must_roll_back(newest: Deployment, rules: PlacementRules) -> bool:
@@ -111,7 +109,3 @@ def _in_rollout(place: ReplicaPlace, rules: PlacementRules) -> Deployment | None
     """Return the newest revision of a replica's deployment, if it is rolled out in waves."""
     newest = rules.deployments.get(place.deployment)
     return newest if newest and newest.rollout and newest.fallback else None
-
-
-def _is_allowed(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    return limits.check_placement_rules(place, rules) is None

@@ -1,4 +1,4 @@
-"""Decides whether a replica may run the revision that the hub assigned.
+"""Decides whether the state of a rollout lets a replica change to a revision.
 
 Rules (docs/adr/0011-rollouts.md):
 
@@ -7,17 +7,15 @@ Rules (docs/adr/0011-rollouts.md):
   device's rollout wave must be open: it is the first wave, the revision passed in the previous
   wave, or an operator promoted it that far. A running replica also waits for the maintenance
   window.
-- The newest revision is refused after it failed on this device or was aborted.
+- The newest revision is refused after it failed on this device or was aborted. Under an offline
+  bundle, a failure on any device is enough.
 - The rollback target is allowed. If the replica runs the newest revision, that one must first have
   failed here, been aborted, or failed elsewhere in a rollout that is set to roll back.
-- A revision that was accepted before is allowed again if the saved replica list was damaged, so
-  that the replica does not stop for lack of other devices' health reports.
-- A revision that failed for this replica may still be assigned, because the hub may not know yet.
-  `node.rollout.rollback` decides what runs instead.
 - Everything else is refused.
 """
 
 from collections.abc import Iterable, Mapping
+from typing import Literal
 
 from msgspec import Struct, field
 
@@ -68,17 +66,30 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         rolls_back = rollout is not None and rollout.on_failure == "rollback"
         return rolls_back and self.proofs.any_device_reported_failure(*key)
 
+    def is_halted_offline(self, newest: Deployment) -> bool:
+        """Return whether a revision has failed on any device, with no hub to halt its rollout."""
+        key = (newest.name, newest.version)
+        return self.is_ahead and self.proofs.any_device_reported_failure(*key)
 
-class RevisionDecision(Struct, frozen=True, kw_only=True):
-    """Whether a revision may run on this device now, later, or never (``problem`` says why)."""
+    def has_begun_here(self, newest: Deployment) -> bool:
+        """Return whether a local replica runs a revision, whose wave must therefore be open."""
+        if self.has_revision_failed(newest) or self.is_halted_offline(newest):
+            return False
+        admitted = {(deployment_of(slot), version) for slot, version in self.admitted}
+        return (newest.name, newest.version) in admitted
 
+
+class Obstacle(Struct, frozen=True):
+    """Why a replica cannot run a revision now.
+
+    - ``invalid``: the operator has signed nothing that allows it.
+    - ``closed``: the rollout has not reached this device, or has ended.
+    - ``window``: the update waits for its maintenance window.
+    - ``failed``: the revision has failed for this replica.
+    """
+
+    code: Literal["invalid", "closed", "window", "failed"]
     problem: str = ""
-    is_deferred: bool = False
-    """Whether the update waits for its maintenance window, while the old revision runs on."""
-
-
-REVISION_ALLOWED = RevisionDecision()
-REVISION_DEFERRED = RevisionDecision(is_deferred=True)
 
 
 def check_revision_change(
@@ -87,51 +98,19 @@ def check_revision_change(
     newest: Deployment,
     gates: RolloutGates,
     node: str,
-) -> RevisionDecision:
-    """Decide whether a replica's newly assigned revision may replace its current one.
+) -> Obstacle | None:
+    """Return why a revision must not replace a replica's current one, or None.
 
     ``node`` is this device's name.
     """
-    key = (place.slot, place.version)
     if current is not None and current.version == place.version:
-        return REVISION_ALLOWED
-    if key in gates.failed_slots or (current is None and key in gates.admitted):
-        return REVISION_ALLOWED
+        return None
     if place.version == newest.version:
         return check_update(newest, gates, node, is_running=current is not None)
     if newest.fallback and place.version == newest.fallback:
         return _check_rollback(current, newest, gates)
     problem = f"the hub assigned revision {place.version}, but the newest is {newest.version}"
-    return RevisionDecision(problem=problem)
-
-
-def revision_for_failover(
-    newest: Deployment,
-    last_revision: int,
-    revisions: SignedDeploymentRevisions,
-    gates: RolloutGates,
-    node: str,
-) -> int:
-    """Return the revision to run when taking over a replica from a neighbour.
-
-    It is the rollback target if the replica last ran that revision, even if it is not stored: the
-    newest may have failed. It is also the rollback target if that is stored and the newest revision
-    is not allowed here yet. Otherwise it is the newest revision.
-    """
-    if newest.rollout is None or not newest.fallback:
-        return newest.version
-    if last_revision == newest.fallback:
-        return newest.fallback
-    if (newest.name, newest.fallback) not in revisions:
-        return newest.version
-    has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
-    if gates.is_ahead and has_failed:
-        return newest.fallback
-    admitted = {(deployment_of(slot), version) for slot, version in gates.admitted}
-    if (newest.name, newest.version) in admitted and not gates.has_revision_failed(newest):
-        return newest.version  # another replica runs it here, so this device's wave is open
-    is_refused = check_update(newest, gates, node, is_running=False).problem
-    return newest.fallback if is_refused else newest.version
+    return Obstacle("invalid", problem)
 
 
 def missing_rollback_targets(
@@ -151,22 +130,26 @@ def is_maintenance_window_open(window: Window, at: float | None, node: str) -> b
 
 def check_update(
     newest: Deployment, gates: RolloutGates, node: str, *, is_running: bool
-) -> RevisionDecision:
-    """Decide whether a replica may begin the newest revision; a running one needs the window."""
+) -> Obstacle | None:
+    """Return why a replica must not begin the newest revision; a running one needs the window."""
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
-        return REVISION_ALLOWED
-    about = f"revision {newest.version}"
-    if (newest.name, newest.version) in gates.failed_revisions:
-        return RevisionDecision(problem=f"{about} already failed on this device")
-    if gates.is_aborted(newest):
-        return RevisionDecision(problem=f"the operator aborted {about}")
-    if problem := _closed_wave(newest, rollout, gates, node):
-        return RevisionDecision(problem=problem)
+        return None
+    if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
+        return Obstacle("closed", problem)
     window = rollout.window
     if not is_running or window is None or is_maintenance_window_open(window, gates.at, node):
-        return REVISION_ALLOWED
-    return REVISION_DEFERRED
+        return None
+    return Obstacle("window")
+
+
+def _halt_reason(newest: Deployment, gates: RolloutGates) -> str:
+    about = f"revision {newest.version}"
+    if (newest.name, newest.version) in gates.failed_revisions:
+        return f"{about} already failed on this device"
+    if gates.is_aborted(newest):
+        return f"the operator aborted {about}"
+    return f"{about} failed on another device" if gates.is_halted_offline(newest) else ""
 
 
 def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str) -> str:
@@ -186,8 +169,8 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
 
 def _check_rollback(
     current: ReplicaPlace | None, newest: Deployment, gates: RolloutGates
-) -> RevisionDecision:
+) -> Obstacle | None:
     if current is None or current.version != newest.version or gates.has_revision_failed(newest):
-        return REVISION_ALLOWED
+        return None
     problem = f"no device reports that revision {newest.version} failed"
-    return RevisionDecision(problem=f"cannot roll back to revision {newest.fallback}: {problem}")
+    return Obstacle("invalid", f"cannot roll back to revision {newest.fallback}: {problem}")

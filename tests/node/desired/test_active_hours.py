@@ -6,7 +6,8 @@ import pytest
 
 from edge.model import Hours
 from node.desired import active_hours
-from tests.support.replicas import a_replica, a_workload
+from tests.support.decisions import with_holds
+from tests.support.replicas import a_container, a_replica, a_workload
 
 SHOP = Hours(opens="0 8 * * 1-6", lasts=12 * 3600.0, zone="Europe/Berlin")
 OPEN = a_replica(workload=a_workload(hours=SHOP))
@@ -18,9 +19,9 @@ def at(text: str) -> float:
 
 
 def pause_reason(now: float, *, has_clock: bool = True, is_running: bool = False) -> str:
-    running = {OPEN.slot} if is_running else set()
-    (result,) = active_hours.pause_outside_active_hours([OPEN], now, running, has_clock=has_clock)
-    return result.pause_reason
+    containers = [a_container(OPEN)] if is_running else []
+    hold = with_holds(OPEN, wall=now if has_clock else None, containers=containers).hold("stops")
+    return hold.reason if hold else ""
 
 
 @pytest.mark.parametrize(
@@ -44,9 +45,7 @@ def test_without_a_clock_replicas_keep_their_state():
 
 def test_replica_without_hours_is_never_paused():
     always = a_replica()
-    assert active_hours.pause_outside_active_hours([always], 0.0, frozenset(), has_clock=True) == (
-        always,
-    )
+    assert not with_holds(always, wall=0.0).holds
     assert active_hours.next_start_or_stop_time([always], 0.0) is None
 
 

@@ -9,10 +9,11 @@ from msgspec.structs import replace
 
 from edge.model import Scale
 from edge.rollout.shapes import Window
-from node.desired import assigned
+from node.desired.decide import WINDOW_HOLD, DesiredState, HeldUpdate
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a
+from tests.support.decisions import desired_state, takeover_revision
 from tests.support.stateful import backup, database
 
 N1 = a.Device("n1")
@@ -29,67 +30,55 @@ def assignment(*places: object) -> a.Assignment:
     return a.assignment(N1, replicas=tuple(places))
 
 
-def reasons(result: assigned.ValidatedAssignment) -> list[str]:
+def reasons(result: DesiredState) -> list[str]:
     return [refused.reason for refused in result.refused]
 
 
 def test_signed_and_assigned_replica_runs():
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.1")), signed_limits(WEB, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.1")), signed_limits(WEB, HERE))
     assert result.places == {"web/web.1": a.place("web/web.1")}
     assert not result.refused
 
 
 def test_refuses_a_slot_without_a_signed_deployment():
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.1")), signed_limits({}, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.1")), signed_limits({}, HERE))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
 def test_refuses_more_replicas_than_signed():
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.4")), signed_limits(WEB, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.4")), signed_limits(WEB, HERE))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
 def test_refuses_a_slot_of_another_workload():
     wrong = a.place("web/web.1", workload="other")
-    result = assigned.apply_replica_assignment({}, assignment(wrong), signed_limits(WEB, HERE))
+    result = desired_state({}, assignment(wrong), signed_limits(WEB, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_refuses_a_slot_if_a_required_label_is_missing():
     limited = {"web": a.deployment(workloads=(a.workload(require={"gpu": "yes"}),))}
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.1")), signed_limits(limited, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.1")), signed_limits(limited, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_refuses_a_slot_outside_the_signed_sites():
     limited = {"web": a.deployment(workloads=(a.workload(sites=("lab",)),))}
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.1")), signed_limits(limited, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.1")), signed_limits(limited, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_per_device_slot_runs_only_on_its_node():
     every = {"web": a.deployment(workloads=(a.workload(every="role=sensor"),))}
     places = (a.place("web/web@n1"), a.place("web/web@n2"))
-    result = assigned.apply_replica_assignment({}, assignment(*places), signed_limits(every, HERE))
+    result = desired_state({}, assignment(*places), signed_limits(every, HERE))
     assert list(result.places) == ["web/web@n1"]
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_refuses_a_numbered_slot_of_a_per_device_workload():
     everywhere = {"web": a.deployment(workloads=(a.workload(every="*"),))}
-    result = assigned.apply_replica_assignment(
-        {}, assignment(a.place("web/web.1")), signed_limits(everywhere, HERE)
-    )
+    result = desired_state({}, assignment(a.place("web/web.1")), signed_limits(everywhere, HERE))
     assert (result.places, reasons(result)) == ({}, ["out-of-limits"])
 
 
@@ -100,83 +89,66 @@ def test_label_change_also_removes_an_older_revision():
     current = {"web/web@n1": a.place("web/web@n1")}
     revisions = {("web", 1): old, ("web", 2): new}
     bare = DeviceStatus(name="n1", site="home", labels={})
-    assert not assigned.apply_replica_assignment(
-        current, None, signed_limits({"web": new}, bare, revisions)
-    ).places
+    assert not desired_state(current, None, signed_limits({"web": new}, bare, revisions)).places
     assert (
-        assigned.apply_replica_assignment(
-            current, None, signed_limits({"web": new}, HERE, revisions)
-        ).places
-        == current
+        desired_state(current, None, signed_limits({"web": new}, HERE, revisions)).places == current
     )
-    assert (
-        assigned.apply_replica_assignment(current, None, signed_limits({"web": new}, bare)).places
-        == current
-    )
+    assert desired_state(current, None, signed_limits({"web": new}, bare)).places == current
 
 
 def test_emptied_assignment_removes_nothing():
     current = {"web/web.1": a.place("web/web.1")}
-    result = assigned.apply_replica_assignment(current, assignment(), signed_limits(WEB, HERE))
+    result = desired_state(current, assignment(), signed_limits(WEB, HERE))
     assert (result.places, reasons(result)) == (current, ["takes-away"])
 
 
 def test_tombstone_removes_a_replica_without_an_assignment():
     current = {"web/web.1": a.place("web/web.1")}
-    assert not assigned.apply_replica_assignment(current, None, signed_limits({}, HERE)).places
+    assert not desired_state(current, None, signed_limits({}, HERE)).places
 
 
 def test_newer_revision_lets_the_hub_move_a_replica():
     current = {"web/web.1": a.place("web/web.1")}
-    result = assigned.apply_replica_assignment(current, assignment(), signed_limits(WEB2, HERE))
+    result = desired_state(current, assignment(), signed_limits(WEB2, HERE))
     assert not result.places
     assert not result.refused
 
 
 def test_newer_revision_changes_nothing_until_it_is_assigned():
     current = {"web/web.1": a.place("web/web.1")}
-    assert (
-        assigned.apply_replica_assignment(current, None, signed_limits(WEB2, HERE)).places
-        == current
-    )
+    assert desired_state(current, None, signed_limits(WEB2, HERE)).places == current
 
 
 def test_refuses_an_older_revision():
     current = {"web/web.1": a.place("web/web.1", 2)}
-    result = assigned.apply_replica_assignment(
-        current, assignment(a.place("web/web.1", 1)), signed_limits(WEB2, HERE)
-    )
+    result = desired_state(current, assignment(a.place("web/web.1", 1)), signed_limits(WEB2, HERE))
     assert (result.places, reasons(result)) == (current, ["out-of-limits"])
 
 
 def test_drained_node_releases_its_replicas():
     current = {"web/web.1": a.place("web/web.1")}
     drained = DeviceStatus(name="n1", site="home", labels={}, scheduling="drained")
-    assert not assigned.apply_replica_assignment(
-        current, assignment(), signed_limits(WEB, drained)
-    ).places
+    assert not desired_state(current, assignment(), signed_limits(WEB, drained)).places
 
 
 def test_revoked_device_runs_nothing():
     current = {"web/web.1": a.place("web/web.1")}
     revoked = DeviceStatus(name="n1", site="home", labels={}, is_revoked=True)
-    assert not assigned.apply_replica_assignment(
+    assert not desired_state(
         current, assignment(a.place("web/web.1")), signed_limits(WEB, revoked)
     ).places
 
 
 def test_device_awaiting_approval_runs_nothing():
     waiting = DeviceStatus(name="n1", site="home", labels={}, is_ready=False)
-    assert not assigned.apply_replica_assignment(
+    assert not desired_state(
         {}, assignment(a.place("web/web.1")), signed_limits(WEB, waiting)
     ).places
 
 
 def test_slots_stay_without_an_assignment():
     current = {"web/web.1": a.place("web/web.1")}
-    assert (
-        assigned.apply_replica_assignment(current, None, signed_limits(WEB, HERE)).places == current
-    )
+    assert desired_state(current, None, signed_limits(WEB, HERE)).places == current
 
 
 STAGED = a.deployment(
@@ -194,116 +166,80 @@ def with_gates(here: DeviceStatus, **failed: object) -> DeviceStatus:
 
 def test_first_wave_gets_the_newest_revision():
     offered = assignment(a.place("web/web.1", 2))
-    result = assigned.apply_replica_assignment(CURRENT, offered, signed_limits(STAGED2, HERE, BOTH))
+    result = desired_state(CURRENT, offered, signed_limits(STAGED2, HERE, BOTH))
     assert result.places == {"web/web.1": a.place("web/web.1", 2)}
 
 
 def test_later_wave_keeps_its_revision_without_health_proofs():
     offered = assignment(a.place("web/web.1", 2), a.place("web/web.2", 2))
-    result = assigned.apply_replica_assignment(
-        CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
-    )
+    result = desired_state(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
     assert (result.places, reasons(result)) == (CURRENT, ["out-of-limits"] * 2)
 
 
 def test_rollback_revision_is_accepted_only_if_it_is_stored():
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_replica_assignment(
-        {}, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
-    )
+    result = desired_state({}, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
     assert result.places == CURRENT
-    result = assigned.apply_replica_assignment(
-        {}, offered, signed_limits(STAGED2, LATER_WAVE, {("web", 2): STAGED})
-    )
+    result = desired_state({}, offered, signed_limits(STAGED2, LATER_WAVE, {("web", 2): STAGED}))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
 def test_current_revision_is_accepted_with_a_new_term():
     offered = assignment(a.place("web/web.1", 1, term=4))
-    result = assigned.apply_replica_assignment(
-        CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH)
-    )
+    result = desired_state(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE, BOTH))
     assert result.places["web/web.1"].term == 4
     assert not result.refused
-    lost = assigned.apply_replica_assignment(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE))
+    lost = desired_state(CURRENT, offered, signed_limits(STAGED2, LATER_WAVE))
     assert lost.places["web/web.1"].version == 1
 
 
 def test_rollback_needs_a_failed_revision():
     current = {"web/web.1": a.place("web/web.1", 2)}
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_replica_assignment(current, offered, signed_limits(STAGED2, HERE, BOTH))
+    result = desired_state(current, offered, signed_limits(STAGED2, HERE, BOTH))
     assert (result.places, reasons(result)) == (current, ["out-of-limits"])
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_replica_assignment(
-            current, offered, signed_limits(STAGED2, failed, BOTH)
-        ).places
-        == CURRENT
-    )
+    assert desired_state(current, offered, signed_limits(STAGED2, failed, BOTH)).places == CURRENT
 
 
 def test_rollback_may_remove_a_slot_that_the_older_revision_lacks():
     one = {("web", 1): a.deployment(), ("web", 2): STAGED}
     current = {slot: a.place(slot, 2) for slot in ("web/web.1", "web/web.2")}
     offered = assignment(a.place("web/web.1", 1))
-    result = assigned.apply_replica_assignment(current, offered, signed_limits(STAGED2, HERE, one))
+    result = desired_state(current, offered, signed_limits(STAGED2, HERE, one))
     assert set(result.places) == set(current)
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_replica_assignment(
-            current, offered, signed_limits(STAGED2, failed, one)
-        ).places
-        == CURRENT
-    )
+    assert desired_state(current, offered, signed_limits(STAGED2, failed, one)).places == CURRENT
 
 
 def test_rollback_may_remove_a_slot_that_the_older_revision_places_elsewhere():
     gpu = a.workload("web", replicas=3, require={"gpu": "yes"})
     narrow = {("web", 1): a.deployment(workloads=(gpu,)), ("web", 2): STAGED}
     current = {"web/web.1": a.place("web/web.1", 2)}
-    result = assigned.apply_replica_assignment(
-        current, assignment(), signed_limits(STAGED2, HERE, narrow)
-    )
+    result = desired_state(current, assignment(), signed_limits(STAGED2, HERE, narrow))
     assert (result.places, reasons(result)) == (current, ["takes-away"])
     failed = with_gates(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_replica_assignment(
-            current, assignment(), signed_limits(STAGED2, failed, narrow)
-        ).places
-        == {}
-    )
+    assert desired_state(current, assignment(), signed_limits(STAGED2, failed, narrow)).places == {}
 
 
 def test_update_outside_its_window_is_deferred():
     rollout = a.rollout(window=Window(opens="0 3 * * *", lasts=3_600.0))
     newest = structs.replace(STAGED, rollout=rollout)
     wanted = a.place("web/web.1", 2)
-    result = assigned.apply_replica_assignment(
-        CURRENT, assignment(wanted), signed_limits({"web": newest}, HERE, BOTH)
-    )
+    result = desired_state(CURRENT, assignment(wanted), signed_limits({"web": newest}, HERE, BOTH))
     assert (result.places, result.refused) == (CURRENT, ())
-    assert result.deferred == {"web/web.1": wanted}
-    moved = assigned.apply_failover(result, CURRENT, signed_limits({"web": newest}, HERE, BOTH))
-    assert moved.deferred == result.deferred
+    assert result.held_updates == {"web/web.1": HeldUpdate(wanted, WINDOW_HOLD)}
 
 
 def test_takeover_runs_the_revision_of_the_previous_owner():
     slot = "web/web.1"
     ownership = ReplicaOwnership(ours={slot: 3}, versions={slot: 1})
     standby = replace(HERE, ownership=ownership)
-    result = assigned.apply_failover(
-        assigned.ValidatedAssignment(places={}), {}, signed_limits(STAGED2, standby, BOTH)
-    )
+    result = desired_state({}, None, signed_limits(STAGED2, standby, BOTH))
     assert result.places == {slot: a.place(slot, 1, term=3)}
-    (candidate,) = assigned.failover_candidate_replicas(
-        {slot: 2}, signed_limits(STAGED2, standby, BOTH)
-    )
-    assert candidate.version == 1
-    (newest,) = assigned.failover_candidate_replicas({slot: 2}, signed_limits(STAGED2, HERE, BOTH))
-    assert newest.version == 2
-    (nothing,) = assigned.failover_candidate_replicas({slot: 2}, signed_limits({}, HERE))
-    assert nothing.version == 0
+    assert takeover_revision(slot, signed_limits(STAGED2, standby, BOTH)) == 1
+    assert takeover_revision(slot, signed_limits(STAGED2, HERE, BOTH)) == 2
+    assert takeover_revision(slot, signed_limits({}, HERE)) == 0
 
 
 slots = st.sampled_from(["web/web.1", "web/web.2", "web/web.3", "web/web.4"])
@@ -313,9 +249,7 @@ places = st.builds(a.place, slots, st.integers(1, 3))
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4))
 def test_hub_cannot_start_or_stop_replicas_beyond_the_signed_limits(before, offered):
     current = {each.slot: each for each in before if each.version == 2}
-    result = assigned.apply_replica_assignment(
-        current, assignment(*offered), signed_limits(WEB2, HERE)
-    )
+    result = desired_state(current, assignment(*offered), signed_limits(WEB2, HERE))
     allowed = {"web/web.1", "web/web.2", "web/web.3"}
     assert all(each.version == 2 for each in result.places.values())
     assert set(result.places) <= allowed
@@ -325,12 +259,10 @@ def test_hub_cannot_start_or_stop_replicas_beyond_the_signed_limits(before, offe
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4))
 def test_applying_an_assignment_is_idempotent(before, offered):
     current = {each.slot: each for each in before}
-    once = assigned.apply_replica_assignment(
-        current, assignment(*offered), signed_limits(WEB2, HERE)
+    once = desired_state(current, assignment(*offered), signed_limits(WEB2, HERE))
+    assert desired_state(once.places, assignment(*offered), signed_limits(WEB2, HERE)).places == (
+        once.places
     )
-    assert assigned.apply_replica_assignment(
-        once.places, assignment(*offered), signed_limits(WEB2, HERE)
-    ).places == (once.places)
 
 
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4), st.booleans())
@@ -338,12 +270,8 @@ def test_applying_an_assignment_during_a_rollout_is_idempotent(before, offered, 
     """And the hub alone cannot give a later wave the newest revision."""
     here = HERE if first else LATER_WAVE
     current = {each.slot: each for each in before}
-    once = assigned.apply_replica_assignment(
-        current, assignment(*offered), signed_limits(STAGED2, here, BOTH)
-    )
-    again = assigned.apply_replica_assignment(
-        once.places, assignment(*offered), signed_limits(STAGED2, here, BOTH)
-    )
+    once = desired_state(current, assignment(*offered), signed_limits(STAGED2, here, BOTH))
+    again = desired_state(once.places, assignment(*offered), signed_limits(STAGED2, here, BOTH))
     assert again.places == once.places
     if not first:
         had = {slot for slot, each in current.items() if each.version == 2}
@@ -354,7 +282,7 @@ def test_hub_scales_only_within_the_signed_range():
     web = a.workload("web", replicas=1, scale=Scale(max=2, cpu=70))
     signed = signed_limits({"web": a.deployment("web", workloads=(web,))}, HERE)
     current = {slot: a.place(slot) for slot in ("web/web.1", "web/web.2")}
-    result = assigned.apply_replica_assignment(current, assignment(a.place("web/web.3")), signed)
+    result = desired_state(current, assignment(a.place("web/web.3")), signed)
     assert [*result.places] == ["web/web.1"]
     assert reasons(result) == ["out-of-limits", "takes-away"]
 
@@ -362,9 +290,7 @@ def test_hub_scales_only_within_the_signed_range():
 def test_a_job_may_be_taken_away_only_to_follow_its_service():
     notes = signed_limits({"notes": a.deployment("notes", workloads=(backup(), database()))}, HERE)
     job, service = a.place("notes/backup.1"), a.place("notes/db.1")
-    together = assigned.apply_replica_assignment(
-        {job.slot: job, service.slot: service}, assignment(), notes
-    )
+    together = desired_state({job.slot: job, service.slot: service}, assignment(), notes)
     assert set(together.places) == {job.slot, service.slot}
-    alone = assigned.apply_replica_assignment({job.slot: job}, assignment(), notes)
+    alone = desired_state({job.slot: job}, assignment(), notes)
     assert (alone.places, alone.refused) == ({}, ())

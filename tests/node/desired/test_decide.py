@@ -42,9 +42,10 @@ def decided(newest: Deployment = NEW, **changes: object) -> DesiredState:
 def test_replica_keeps_running_until_its_update_is_permitted():
     waits = decided()
     assert waits.places == CURRENT
-    assert waits.awaiting_permit == waits.disruptive_updates == {SLOT: a.place(SLOT, 2)}
+    assert waits.held_updates[SLOT].hold.code == "permit"
+    assert waits.disruptive_updates == {SLOT: a.place(SLOT, 2)}
     permitted = decided(site=FailoverDecision(permits=frozenset({(SLOT, 2)})))
-    assert (permitted.places, permitted.awaiting_permit) == (permitted.disruptive_updates, {})
+    assert (permitted.places, permitted.held_updates) == (permitted.disruptive_updates, {})
 
 
 def test_permit_applies_to_one_revision():

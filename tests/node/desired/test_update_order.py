@@ -46,7 +46,7 @@ def test_service_is_updated_after_its_dependencies(folder, rollout):
     db, done = a.status("web/db.1", 2), a.status("web/migrate.1", 2, state="done")
     assert observe(node, *node.observed.statuses) == {"db": 2, "migrate": 2, "api": 1}
     assert observe(node, db, a.status("web/migrate.1", 2, **FAILED))["api"] == 1
-    assert "migrate" in node.replicas()[0].update_note
+    assert "migrate" in node.held_updates[node.replicas()[0].slot].hold.reason
     assert [each.version for each in node.standby_replicas()] == [2]  # its image is pulled
     assert observe(node, db, done)["api"] == 2
     assert not node.apply_due_updates()

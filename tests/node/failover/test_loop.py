@@ -121,9 +121,7 @@ def test_lone_device_starts_its_assigned_slot(start: Start) -> None:
     site = start()
     give(site)
     site.step()
-    assert "checking whether another device" not in "".join(
-        each.waits_for for each in site.agent.replicas()
-    )
+    assert "checking whether another device" not in "".join(site.agent.site_decision.waits.values())
     assert site.agent.site_decision.ownership.ours == {SLOT: 1}
 
 

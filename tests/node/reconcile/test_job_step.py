@@ -7,12 +7,12 @@ from edge.errors import ConfigError
 from edge.model import ReplicaStatus, Run
 from edge.names import Slot
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
-from node.containers.replica import Replica
-from node.reconcile import job_step, outcome, planner, start_order
+from node.containers.replica import Hold, Replica
+from node.reconcile import job_step, outcome, planner
 from node.runs.scheduler import JobScheduler
+from tests.support.decisions import with_holds
 from tests.support.planning import Device, kinds
 from tests.support.replicas import (
-    HOST,
     PodmanModel,
     a_container,
     a_port,
@@ -50,7 +50,8 @@ class JobDevice(Device):
         """Plan once, as the daemon does."""
         here = self.model.sighting.containers
         jobs = self.runs.advance(wanted, here, frozenset(), self.history)
-        ready = start_order.wait_for_dependencies(jobs, self.statuses, here, HOST)
+        statuses = {each.slot: each for each in self.statuses}
+        ready = [with_holds(e, replicas=jobs, statuses=statuses, containers=here) for e in jobs]
         plan = self.plan(ready, jobs=self.runs.states)
         self.statuses = plan.statuses
         return plan
@@ -134,7 +135,7 @@ def test_idle_job_has_its_image_but_no_secrets(device):
 
 
 def test_job_waits_for_its_secret_port_and_image(device):
-    without = replace(job(), waits_for="waiting for secret web/t")
+    without = replace(job(), holds=(Hold("secret", "blocks start", "waiting for secret web/t"),))
     assert device.look(without).statuses[0].reason == "waiting for secret web/t"
     neighbour = a_replica("db/db.1", workload=a_workload(ports=(a_port(80),)))
     device.model.add(a_container(neighbour))

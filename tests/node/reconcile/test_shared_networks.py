@@ -4,6 +4,7 @@ import pytest
 
 from node.containers import container_spec
 from node.reconcile import shared_networks
+from tests.support.decisions import with_holds
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
 
 APP = a_replica(workload=a_workload(network="none", network_from="vpn"))
@@ -13,7 +14,7 @@ FOREIGN = a_replica("other/vpn.1", workload=a_workload(name="vpn"))
 
 
 def assigned(owner, container):
-    return shared_networks.assign_network_owners([APP, owner], [container], HOST)[0]
+    return with_holds(shared_networks.assign_network_owners([APP, owner], [container], HOST)[0])
 
 
 def test_joins_the_owner_and_is_recreated_when_the_owner_restarts():

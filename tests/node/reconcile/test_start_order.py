@@ -4,8 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from edge.model import ReplicaState, ReplicaStatus, Run
-from node.reconcile import start_order
-from tests.support.replicas import HOST, a_container, a_port, a_replica, a_workload, exited
+from node.containers.replica import Hold
+from tests.support.decisions import with_holds
+from tests.support.replicas import a_container, a_port, a_replica, a_workload, exited
 from tests.support.stateful import DATA
 
 MIGRATE = a_replica("web/migrate.1", workload=a_workload(name="migrate", run=Run()))
@@ -39,14 +40,15 @@ def status(
     ],
 )
 def test_service_waits_for_its_needs(statuses, waits_for):
-    *others, web = start_order.wait_for_dependencies([MIGRATE, DB, WEB], statuses, (), HOST)
-    assert web.waits_for == waits_for
-    assert others == [MIGRATE, DB]
+    assert wait_reason(MIGRATE, DB, WEB, statuses=statuses) == waits_for
+    assert not wait_reason(MIGRATE, WEB, DB, statuses=statuses)
 
 
-def wait_reason(*replicas, statuses, containers=()) -> str:
+def wait_reason(*replicas, statuses=(), containers=()) -> str:
     """Return what the last replica waits for."""
-    return start_order.wait_for_dependencies(replicas, statuses, containers, HOST)[-1].waits_for
+    by_slot = {each.slot: each for each in statuses}
+    held = with_holds(replicas[-1], replicas=replicas, statuses=by_slot, containers=containers)
+    return held.waits_for
 
 
 @pytest.mark.parametrize("db_version", [1, 2])
@@ -84,24 +86,24 @@ def test_service_does_not_wait_for_a_dependency_that_takes_over_its_port():
 
 
 def test_existing_wait_reason_is_kept():
-    waiting = replace(WEB, waits_for="waiting for secret web/t")
-    assert start_order.wait_for_dependencies([waiting], [], (), HOST) == (waiting,)
+    waiting = replace(WEB, holds=(Hold("secret", "blocks start", "waiting for secret web/t"),))
+    assert wait_reason(waiting) == waiting.waits_for
 
 
 def test_workflow_steps_are_not_ordered_here():
     step = a_replica(
         "web/s.1", workload=a_workload(name="s", run=Run(), needs=("migrate",)), inputs=("migrate",)
     )
-    assert start_order.wait_for_dependencies([MIGRATE, step], [], (), HOST) == (MIGRATE, step)
+    assert not wait_reason(MIGRATE, step)
 
 
 def test_a_renamed_workload_opens_its_volume_after_the_old_one_stopped() -> None:
     renamed = a_replica("web/pg.1", workload=a_workload(name="pg", volumes=DATA))
     old = a_container(DB)
-    waiting, stateless = start_order.wait_for_removed_workloads((renamed, WEB), [old])
-    assert (bool(waiting.waits_for), stateless.waits_for) == (True, "")
-    assert start_order.wait_for_removed_workloads((renamed,), [exited(old)]) == (renamed,)
-    assert start_order.wait_for_removed_workloads((renamed, DB), [old]) == (renamed, DB)
+    assert wait_reason(renamed, containers=[old])
+    assert not wait_reason(renamed, a_replica(), containers=[old])
+    assert not wait_reason(renamed, containers=[exited(old)])
+    assert not wait_reason(DB, renamed, containers=[old])
 
 
 STARTING = status("db", "starting", healthy=False)

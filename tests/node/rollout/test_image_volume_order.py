@@ -63,4 +63,4 @@ def test_the_stop_counts_against_the_disruption_budget(settings, volumes, stops_
         site=FailoverDecision(),
         observed=ObservedState(containers=(old_container(volumes),), is_complete=True),
     )
-    assert (SLOT in compute_desired_state(inputs).awaiting_permit) == stops_first
+    assert (SLOT in compute_desired_state(inputs).held_updates) == stops_first

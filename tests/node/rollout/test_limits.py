@@ -16,7 +16,7 @@ def test_slot_is_checked_against_its_own_revision():
 
     def is_allowed(revisions):
         signed_limits = PlacementRules(deployments=newest, device=HERE, revisions=revisions)
-        return limits.check_placement_rules(old, signed_limits) is None
+        return signed_limits.allows(old)
 
     assert is_allowed({("web", 1): WEB})
     assert not is_allowed({})
@@ -36,8 +36,8 @@ def test_slot_is_checked_against_its_own_revision():
 def test_refusal_names_the_exceeded_limit(slot, problem):
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
     signed_limits = PlacementRules(deployments={"web": WEB}, device=HERE, revisions={})
-    result = limits.check_placement_rules(place, signed_limits)
-    assert (result.problem.partition(": ")[2] if result else "") == problem
+    result = limits.placement_problem(place, signed_limits)
+    assert result == problem
 
 
 @pytest.mark.parametrize(
@@ -52,8 +52,8 @@ def test_per_site_slot_must_belong_to_this_site(slot, problem):
     web = a.deployment("web", workloads=(a.workload("web", every="site"),))
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
     signed_limits = PlacementRules(deployments={"web": web}, device=HERE, revisions={})
-    result = limits.check_placement_rules(place, signed_limits)
-    assert (result.problem.partition(": ")[2] if result else "") == problem
+    result = limits.placement_problem(place, signed_limits)
+    assert result == problem
 
 
 def test_colocated_workloads_labels_are_required_too():
@@ -61,5 +61,5 @@ def test_colocated_workloads_labels_are_required_too():
     for together, expected in ((True, "db: needs label disk=ssd"), (False, "")):
         shop = a.deployment("shop", workloads=both, together=together)
         signed_limits = PlacementRules(deployments={"shop": shop}, device=HERE, revisions={})
-        result = limits.check_placement_rules(a.place("shop/web.1"), signed_limits)
-        assert (result.problem.partition(": ")[2] if result else "") == expected
+        result = limits.placement_problem(a.place("shop/web.1"), signed_limits)
+        assert result == expected

@@ -23,6 +23,7 @@ from tests.node.rollout.test_manager import (
     versions,
 )
 from tests.support import builders as a
+from tests.support.decisions import with_holds
 
 __all__ = ["folder"]
 KEEP_FOR = 60.0
@@ -226,4 +227,5 @@ def test_taken_over_slot_gets_blue_only_before_promotion(folder, is_promoted, bl
     node.site_decision = replace(order, waits={SLOT: "w"})
     node.recompute_desired_state()
     assert (versions(node), blue_revisions(node)) == ([2], blues)
-    assert all(each.waits_for == "w" for each in (*node.replicas(), *node.blue_replicas()))
+    for replica in (*node.replicas(), *node.blue_replicas()):
+        assert with_holds(replica, site=node.site_decision).waits_for == "w"

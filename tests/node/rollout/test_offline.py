@@ -5,11 +5,12 @@ from msgspec.structs import replace
 from edge.model import Failure
 from edge.trust.evidence import Seen
 from node.bundles import progress
-from node.rollout import offline, revision_rules
+from node.rollout import offline
 from node.rollout.health_reports import PeerHealthReports
 from node.rollout.limits import DeviceStatus, PlacementRules
 from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a
+from tests.support.decisions import desired_state, takeover_revision
 
 OLD = a.deployment(workloads=(a.workload("web"),))
 RENAMED = a.deployment("web", 2, workloads=(a.workload("app"),), rollout=a.rollout(), fallback=1)
@@ -31,7 +32,7 @@ def test_removed_workload_runs_until_its_wave_and_returns_in_a_rollback():
 
     def replicas(current, *results):
         places = {current.slot: current}
-        return offline.current_assignment(ahead, places, removed, rules(*results)).replicas
+        return tuple(desired_state(places, ahead, rules(*results), removed=removed).places.values())
 
     assert replicas(WEB) == (WEB,)
     assert replicas(WEB, PASSED) == (APP,)
@@ -39,11 +40,9 @@ def test_removed_workload_runs_until_its_wave_and_returns_in_a_rollback():
 
 
 def test_takeover_does_not_begin_a_revision_that_failed_on_a_neighbour():
-    def chosen(given: PlacementRules) -> int:
-        gates = given.device.rollout_gates
-        return revision_rules.revision_for_failover(RENAMED, 2, given.revisions, gates, "n2")
-
-    assert (chosen(rules(PASSED)), chosen(rules(PASSED, FAILED))) == (2, 1)
+    both = {("web", 1): replace(OLD, workloads=RENAMED.workloads), ("web", 2): RENAMED}
+    assert takeover_revision(APP.slot, replace(rules(PASSED), revisions=both)) == 2
+    assert takeover_revision(APP.slot, replace(rules(PASSED, FAILED), revisions=both)) == 1
 
 
 def test_crash_loop_after_the_bake_time_is_not_a_failed_rollout():

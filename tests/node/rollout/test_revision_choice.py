@@ -5,10 +5,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.rollout.shapes import Window
-from node.rollout import revision_rules
+from node.rollout import revision_choice, revision_rules
 from node.rollout.health_reports import PeerHealthReports
-from node.rollout.revision_rules import REVISION_ALLOWED, REVISION_DEFERRED, RolloutGates
+from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
+from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a
+from tests.support.decisions import takeover_revision
 
 NEWEST = a.deployment(version=3, rollout=a.rollout(), fallback=2)
 CANARY, LATECOMER = "n1", "n2"
@@ -38,14 +40,28 @@ def orders(action: str, **changes: object) -> dict[str, a.Control]:
     return {"web": state}
 
 
+def rules(newest, stored, gates, node, previous=0) -> PlacementRules:
+    ownership = ReplicaOwnership(versions={SLOT: previous})
+    device = DeviceStatus(
+        name=node, site="home", labels={}, rollout_gates=gates, ownership=ownership
+    )
+    return PlacementRules(deployments={"web": newest}, device=device, revisions=stored)
+
+
+def takeover(newest, previous, stored, gates, node) -> int:
+    return takeover_revision(SLOT, rules(newest, stored, gates, node, previous))
+
+
 def check(wanted, current, gates=RolloutGates(), node=LATECOMER, newest=NEWEST):  # noqa: B008
-    """Return the decision on a revision; ``current`` is 0 for a new slot."""
+    """Return the obstacle to an assigned revision; ``current`` is 0 for a new slot."""
     before = place(current) if current else None
-    return revision_rules.check_revision_change(place(wanted), before, newest, gates, node)
+    signed = rules(newest, STORED, gates, node)
+    candidate = revision_choice.assigned_candidate(place(wanted), before, signed)
+    return revision_choice.find_obstacle(candidate, before, signed)
 
 
 def test_first_wave_updates_at_once():
-    assert check(3, 2, node=CANARY) == REVISION_ALLOWED
+    assert check(3, 2, node=CANARY) is None
 
 
 @pytest.mark.parametrize("current", [0, 1, 2])
@@ -56,7 +72,7 @@ def test_later_wave_is_closed_by_default(current):
 
 
 def test_proof_from_the_previous_wave_opens_a_wave():
-    assert check(3, 2, RolloutGates(proofs=reports(CANARY))) == REVISION_ALLOWED
+    assert check(3, 2, RolloutGates(proofs=reports(CANARY))) is None
     assert check(3, 2, RolloutGates(proofs=reports("n9"))).problem
 
 
@@ -65,14 +81,14 @@ def test_promotion_opens_waves_up_to_its_own(wave, opens):
     """Later orders for the same revision keep the promotion."""
     for action in ("promote", "pause", "resume"):
         state = RolloutGates(controls=orders(action, wave=wave))
-        assert (check(3, 2, state) == REVISION_ALLOWED) is opens
+        assert (check(3, 2, state) is None) is opens
 
 
 def test_order_for_another_revision_has_no_effect():
     for action in ("promote", "abort"):
         state = RolloutGates(controls={"web": a.control(action=action, target=2, wave=9)})
         assert check(3, 2, state).problem
-        assert check(3, 2, state, node=CANARY) == REVISION_ALLOWED
+        assert check(3, 2, state, node=CANARY) is None
 
 
 def test_revision_that_failed_here_is_refused():
@@ -89,7 +105,7 @@ def test_aborted_revision_is_refused():
 
 def test_admitted_revision_is_allowed_for_a_lost_slot():
     before = RolloutGates(admitted=frozenset({(SLOT, 3)}))
-    assert check(3, 0, before) == REVISION_ALLOWED
+    assert check(3, 0, before) is None
     assert check(3, 2, before).problem
 
 
@@ -98,26 +114,26 @@ def test_hub_may_assign_a_revision_that_failed_in_this_slot():
     failed = RolloutGates(
         failed_revisions=frozenset({("web", 3)}), failed_slots=frozenset({(SLOT, 3)})
     )
-    assert check(3, 2, failed) == REVISION_ALLOWED
-    assert check(3, 0, failed) == REVISION_ALLOWED
+    assert check(3, 2, failed).code == "failed"
+    assert check(3, 0, failed).code == "failed"
 
 
 def test_no_rollout_or_rollback_target_allows_the_update():
-    assert check(3, 2, newest=a.deployment(version=3)) == REVISION_ALLOWED
+    assert check(3, 2, newest=a.deployment(version=3)) is None
     first = a.deployment(version=3, rollout=a.rollout())
-    assert check(3, 2, newest=first) == REVISION_ALLOWED
-    assert check(3, 0, newest=first) == REVISION_ALLOWED
+    assert check(3, 2, newest=first) is None
+    assert check(3, 0, newest=first) is None
 
 
 @pytest.mark.parametrize("version", [1, 2, 3, 4])
 def test_current_revision_is_always_allowed(version):
     state = RolloutGates(controls=orders("abort"), failed_revisions=frozenset({("web", 3)}))
-    assert check(version, version, state) == REVISION_ALLOWED
+    assert check(version, version, state) is None
 
 
 @pytest.mark.parametrize("current", [0, 1])
 def test_rollback_target_is_allowed_for_new_or_older_slots(current):
-    assert check(2, current) == REVISION_ALLOWED
+    assert check(2, current) is None
 
 
 def test_rollback_needs_a_cause():
@@ -128,14 +144,14 @@ def test_rollback_needs_a_cause():
         RolloutGates(controls=orders("abort")),
     )
     for gates in causes:
-        assert check(2, 3, gates) == REVISION_ALLOWED
+        assert check(2, 3, gates) is None
 
 
 def test_on_failure_pause_ignores_other_devices_failures():
     newest = a.deployment(version=3, rollout=a.rollout(on_failure="pause"), fallback=2)
     elsewhere = RolloutGates(proofs=reports("n7", is_bad=True))
     assert check(2, 3, elsewhere, newest=newest).problem
-    assert check(2, 3, RolloutGates(controls=orders("abort")), newest=newest) == REVISION_ALLOWED
+    assert check(2, 3, RolloutGates(controls=orders("abort")), newest=newest) is None
 
 
 @pytest.mark.parametrize("version", [1, 4, 99])
@@ -146,14 +162,14 @@ def test_other_revisions_are_refused(version):
 def test_update_waits_for_its_window_but_a_new_slot_does_not():
     newest = a.deployment(version=3, rollout=a.rollout(window=DAILY), fallback=2)
     by_day = RolloutGates(at=OPEN_AT + 6 * 3_600)
-    assert check(3, 2, by_day, node=CANARY, newest=newest) == REVISION_DEFERRED
-    assert check(3, 0, by_day, node=CANARY, newest=newest) == REVISION_ALLOWED
-    assert check(3, 2, RolloutGates(at=OPEN_AT), node=CANARY, newest=newest) == REVISION_ALLOWED
+    assert check(3, 2, by_day, node=CANARY, newest=newest).code == "window"
+    assert check(3, 0, by_day, node=CANARY, newest=newest) is None
+    assert check(3, 2, RolloutGates(at=OPEN_AT), node=CANARY, newest=newest) is None
 
 
 def test_window_is_closed_if_the_time_is_unknown_or_it_is_malformed():
     newest = a.deployment(version=3, rollout=a.rollout(window=DAILY), fallback=2)
-    assert check(3, 2, RolloutGates(at=None), node=CANARY, newest=newest) == REVISION_DEFERRED
+    assert check(3, 2, RolloutGates(at=None), node=CANARY, newest=newest).code == "window"
     odd = Window(opens="whenever", lasts=3_600.0)
     assert not revision_rules.is_maintenance_window_open(odd, OPEN_AT, CANARY)
 
@@ -175,17 +191,23 @@ STORED = {("web", 2): a.deployment(version=2), ("web", 3): NEWEST}
 )
 def test_takeover_uses_the_previous_revision_if_allowed(previous, node, gates, version):
     """A failed revision must not spread from device to device."""
-    assert revision_rules.revision_for_failover(NEWEST, previous, STORED, gates, node) == version
+    assert takeover(NEWEST, previous, STORED, gates, node) == version
 
 
 def test_takeover_without_the_rollback_target_keeps_the_revision():
     only = {("web", 3): NEWEST}
-    assert revision_rules.revision_for_failover(NEWEST, 3, only, RolloutGates(), LATECOMER) == 3
-    assert revision_rules.revision_for_failover(NEWEST, 2, only, RolloutGates(), CANARY) == 2
+    assert takeover(NEWEST, 3, only, RolloutGates(), LATECOMER) == 3
+    assert takeover(NEWEST, 2, only, RolloutGates(), CANARY) == 0  # it waits for revision 2
     assert revision_rules.missing_rollback_targets([NEWEST], only) == {("web", 2)}
     assert not revision_rules.missing_rollback_targets([NEWEST], STORED)
     plain = a.deployment(version=3)
-    assert revision_rules.revision_for_failover(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
+    assert takeover(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
+
+
+def test_takeover_does_not_fall_back_to_evade_the_newest_placement_rules():
+    gpu = a.workload(require={"gpu": "yes"})
+    newest = a.deployment(version=3, workloads=(gpu,), rollout=a.rollout(), fallback=2)
+    assert takeover(newest, 3, STORED, RolloutGates(), CANARY) == 0
 
 
 all_gates = st.builds(

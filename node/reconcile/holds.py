@@ -1,0 +1,98 @@
+"""Lists why a replica must not be updated, must not start, or must stop.
+
+The planner acts on the first hold of each effect, so the order here decides which reason users see.
+Holds are reported as conditions, so a released code never changes.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import Struct, field
+
+from edge import conditions
+from edge.documents import Deployment
+from edge.model import Condition, ReplicaState, ReplicaStatus
+from node.containers.container_spec import HostSettings
+from node.containers.replica import HOURS_HOLD, Container, Hold, HoldEffect, Replica
+from node.desired import active_hours
+from node.desired.decide import FailoverDecision, HeldUpdate
+from node.reconcile import start_order
+
+DATA_STOP_HOLD = "data-stop"
+EVICTION_REASON = "stopped because it fills the device's disk"
+
+
+class HoldInput(Struct, frozen=True, kw_only=True):
+    """The state of the device and its site in one reconcile pass."""
+
+    host: HostSettings
+    replicas: Sequence[Replica] = ()
+    """All desired replicas, except the blue ones."""
+    containers: Sequence[Container] = ()
+    statuses: Mapping[str, ReplicaStatus] = {}
+    """The statuses from the last pass, by replica ID."""
+    deployments: Mapping[str, Deployment] = {}
+    site: FailoverDecision = field(default_factory=FailoverDecision)
+    held_updates: Mapping[str, HeldUpdate] = {}
+    evicted: Mapping[str, int] = {}
+    wall: float | None = None
+    """Unix time, or None if the clock is not set."""
+
+
+def holds(replica: Replica, inputs: HoldInput) -> tuple[Hold, ...]:
+    """Return all holds on a replica; it already has those for missing labels and secrets."""
+    common = (*_outage_holds(replica, inputs), *replica.holds, *_start_holds(replica, inputs))
+    return common if replica.is_blue else (*common, *_schedule_holds(replica, inputs))
+
+
+def hold_conditions(replica: Replica, state: ReplicaState) -> tuple[Condition, ...]:
+    """Return the holds to report. One that blocks the start matters only to a waiting replica."""
+    return tuple(
+        conditions.create(conditions.HOLD, hold.code, effect=hold.effect)
+        for hold in replica.holds
+        if hold.effect != "blocks start" or state == "waiting"
+    )
+
+
+def _outage_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
+    """Yield the holds that stop a service. A job may finish its run, but starts no other."""
+    effect: HoldEffect = "blocks start" if replica.workload.run else "stops"
+    if replica.slot in inputs.evicted:
+        yield Hold("evicted", effect, EVICTION_REASON)
+    if reason := inputs.site.data.stops.get(replica.slot):
+        yield Hold(DATA_STOP_HOLD, effect, reason)
+    if replica.slot in inputs.site.stopping:
+        yield Hold("reboot", effect, "the device is rebooting")
+
+
+def _start_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
+    """Yield the holds for what any container needs: its data, its lease and its network."""
+    if reason := inputs.site.data.waits.get(replica.slot):
+        yield Hold("data", "blocks start", reason)
+    elif _has_unchecked_data(replica, inputs):
+        yield Hold("data", "blocks start", "checking its data")
+    if reason := inputs.site.waits.get(replica.slot):
+        yield Hold("failover", "blocks start", reason)
+    if (name := replica.workload.network_from) and replica.network_owner is None:
+        yield Hold("network", "blocks start", f"waiting for the network of {name}")
+
+
+def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
+    newest = inputs.deployments.get(replica.deployment)
+    is_replicated = newest is not None and any(each.replicate for each in newest.workloads)
+    return is_replicated and inputs.site.data.checked.get(replica.slot, 0) < replica.version
+
+
+def _schedule_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
+    """Yield the holds for active hours, and for the order of starts and updates."""
+    containers = inputs.containers
+    if reason := active_hours.pause_reason(replica, inputs.wall, containers):
+        yield Hold(HOURS_HOLD, "stops", reason)
+    needed = replica.workload.needs and start_order.awaited_dependency(
+        replica, inputs.replicas, inputs.statuses, containers, inputs.host
+    )
+    if needed:
+        yield Hold("needs", "blocks start", f"waiting for {needed}")
+    if slot := start_order.awaited_removal(replica, inputs.replicas, containers):
+        yield Hold("volume", "blocks start", f"waiting for {slot} to stop")
+    if update := inputs.held_updates.get(replica.slot):
+        yield update.hold
