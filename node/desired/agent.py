@@ -291,9 +291,9 @@ class Agent:
         slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
             policy = self._rollback_policy()
-            takeovers = (decide.choose_takeover(slot, term, policy) for slot, term in slots.items())
+            takeovers = (decide.standby_replica(slot, term, policy) for slot, term in slots.items())
             places = [each.place for each in self.held_updates.values()]
-            places += [each.place for each in takeovers if each.place]
+            places += [each for each in takeovers if each]
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 

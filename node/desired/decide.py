@@ -146,6 +146,16 @@ def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionCho
     return _choose(revision_choice.takeover_candidates(slot, term, policy.limits), None, policy)
 
 
+def standby_replica(slot: str, term: int, policy: RollbackPolicy) -> ReplicaPlace | None:
+    """Return the replica to prepare for a takeover or a move.
+
+    A refused revision is prepared too: a move with data waits for that, and the hub may then assign
+    a revision that this device is eligible for.
+    """
+    choice = choose_takeover(slot, term, policy)
+    return choice.place or choice.last_refused
+
+
 def _choose(
     candidates: Candidates, current: ReplicaPlace | None, policy: RollbackPolicy
 ) -> RevisionChoice:

@@ -38,6 +38,7 @@ class RevisionChoice(Struct, kw_only=True):
 
     place: ReplicaPlace | None = None
     refused: tuple[Refused, ...] = ()
+    last_refused: ReplicaPlace | None = None
     deferred: ReplicaPlace | None = None
     """The update that waits for its maintenance window."""
 
@@ -65,6 +66,7 @@ def choose_revision(
             choice.deferred = place
         elif not is_closed or candidate.source == "assignment":  # the hub must respect the waves
             choice.refused += (limits.refuse_placement(place, obstacle.problem),)
+            choice.last_refused = place
     return choice
 
 

@@ -8,6 +8,7 @@ from node.desired.decide import (
     DesiredStateInput,
     FailoverDecision,
     compute_desired_state,
+    standby_replica,
 )
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
@@ -69,3 +70,11 @@ def test_slot_with_a_damaged_document_keeps_running():
 def test_slot_owned_by_another_device_is_dropped():
     site = FailoverDecision(ownership=ReplicaOwnership(others=frozenset({SLOT})))
     assert decided(site=site).places == {}
+
+
+def test_target_of_a_move_prepares_even_if_only_the_next_revision_suits_it():
+    old = a.deployment(workloads=(a.workload(require={"disk": "old"}),))
+    device = replace(HERE, ownership=ReplicaOwnership(versions={SLOT: 1}))
+    rules = PlacementRules(deployments={"web": NEW}, device=device, revisions={("web", 1): old})
+    policy = RollbackPolicy(bake=BakeTracker(), controls={}, limits=rules)
+    assert standby_replica(SLOT, 2, policy) == a.place(SLOT, 1, term=2)
