@@ -61,6 +61,7 @@ _CHECKS = (
     volumes.check_lost_data,
     volumes.check_replication,
     volumes.check_moves,
+    replicas.check_drains,
     hubs.check_rejections,
 )
 

@@ -123,6 +123,7 @@ class Kind(Enum):
     REPLICATION_LAG = _Names("replication", "replication-lag")
     FIRST_SYNC = _Names("replication", "replication-lag")
     MOVE_FAILED = _Names("moves")
+    DRAIN_UNFINISHED = _Names("moves")
 
     def __repr__(self) -> str:
         """Return only the name."""

@@ -104,6 +104,22 @@ def check_conditions(rows: FleetRows) -> Iterator[Problem]:
         yield Problem(Kind.DEVICE_DOWNGRADED, Subject(node, node=node), "notice", summary, advice)
 
 
+def check_drains(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the replicas that are still assigned to a drained device."""
+    drained = {row.name for row in rows.nodes if row.scheduling == "drained"}
+    for row in rows.current_replicas:
+        if row.node in drained and row.wanted and row.healthy:
+            cause = f": {row.reason}" if row.reason else ""
+            yield Problem(
+                Kind.DRAIN_UNFINISHED,
+                replica_subject(row),
+                "notice",
+                f"{row.slot} is still on the drained device {row.node}{cause}",
+                f"edgectl node drain {row.node} --wait",
+                replicas=(row,),
+            )
+
+
 def check_restarts(rows: FleetRows) -> Iterator[Problem]:
     for row in (each for each in rows.replicas if each.restarts):
         name = restart_key(row.slot, row.node)

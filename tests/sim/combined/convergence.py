@@ -19,6 +19,7 @@ class Cause(StrEnum):
     NO_DEVICE = "no device qualifies"
     NO_SECRET = "no suitable device has the secret"
     DATA_ELSEWHERE = "the data cannot reach a suitable device"
+    NO_DATA = "after a change of device, only an operator may create a replicated volume"
     JOB_INTERRUPTED = "the job's attempts were interrupted"
     MOVE_INTERRUPTED = "the move was interrupted"
     ROLLOUT_HALTED = "the rollout failed or was interrupted"
@@ -142,7 +143,11 @@ def _find_causes(
         candidates &= facts.secrets[revision.name].keys()
         if not candidates:
             yield Cause.NO_SECRET
-    for holder in set[str]().union(*(facts.data_holders(revision.name, each) for each in group)):
+    holders = set[str]().union(*(facts.data_holders(revision.name, each) for each in group))
+    has_moved = any(each.term > 1 for each in facts.runs(revision.name))
+    if has_moved and not holders and any(each.replicate for each in group):
+        yield Cause.NO_DATA
+    for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
 

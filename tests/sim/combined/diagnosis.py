@@ -1,8 +1,8 @@
 """Checks that the fleet's own list of problems names the cause of each infeasible request."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
-from edge import health
+from edge import conditions, health
 from edge.health.problems import Kind, Problem
 from edge.names import deployment_of
 from edge.sim.hub import SimHub
@@ -30,16 +30,24 @@ KINDS_BY_CAUSE = {
 }
 
 
-def current_problems(hub: SimHub) -> list[Problem]:
-    problems = health.find_problems(health_rows.collect_rows(hub.state, hub.now))
-    return [each for each in problems if each.needs_attention]
+def current_problems(hub: SimHub) -> tuple[Problem, ...]:
+    return health.find_problems(health_rows.collect_rows(hub.state, hub.now))
 
 
-def find_unexplained(gaps: Iterable[Gap], problems: list[Problem]) -> Iterator[str]:
+def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterator[str]:
     """Yield the gaps that are feasible, or for which the deployment has no matching problem."""
     for gap in gaps:
-        kinds = {e.kind for e in problems if e.subject.deployment == deployment_of(gap.subject)}
+        own = [e for e in problems if e.subject.deployment in {"", deployment_of(gap.subject)}]
         if not gap.causes:
             yield f"not converged: {gap}"
-        elif not any(kinds & KINDS_BY_CAUSE[each] for each in gap.causes):
+        elif not any(_names_cause(problem, cause) for problem in own for cause in gap.causes):
             yield f"cause not reported: {gap}: {', '.join(sorted(gap.causes))}"
+
+
+def _names_cause(problem: Problem, cause: Cause) -> bool:
+    if problem.kind is Kind.DRAIN_UNFINISHED:
+        is_placement = cause in {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.DATA_ELSEWHERE}
+        return is_placement and all(row.reason for row in problem.replicas)
+    if any(each.kind == conditions.RECOVERY for each in problem.causes):
+        return cause in {Cause.NO_DATA, Cause.DATA_ELSEWHERE}
+    return problem.kind in KINDS_BY_CAUSE.get(cause, ())

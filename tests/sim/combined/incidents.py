@@ -14,6 +14,9 @@ DEVICE_FAULTS: Mapping[str, tuple[FaultKind, ...]] = {
     "crash": ("crash", "crash", "pause", "suspend", "stop"),
     "host-fault": ("full", "full", "clock", "address"),
 }
+DURATIONS = ((0.5, 4.0), (4.0, 15.0), (15.0, 40.0))
+"""Ranges of seconds: a fault may end unnoticed, after a takeover, or after the broker's timeout."""
+FAILOVER_SECONDS = 10.0
 WEIGHTS = {
     "power-cut": 6, "site-power-cut": 1, "crash": 4, "host-fault": 2, "network": 5, "hub-outage": 4,
 }  # fmt: skip
@@ -50,6 +53,13 @@ class Incidents:
             pairs, text = faults.random_cut(list(devices), rng)
             self._start("cut", pairs=pairs, text=text)
 
+    def force_failover(self) -> None:
+        """Cut the power of a device with a service for long enough that a standby takes over."""
+        in_use = [each.node for each in self._facts.running() if each.attempt is None]
+        if in_use:
+            self.features.add("power-cut")
+            self._start("kill", duration=FAILOVER_SECONDS, node=self._rng.choice(in_use))
+
     def _start_hub_outage(self, victim: str) -> None:
         host = self._rng.choice([HUB, BROKER])
         if self._rng.random() < 0.3:
@@ -61,9 +71,9 @@ class Incidents:
             self.features.add("power-cut")
             self._start("kill", node=victim)
 
-    def _start(self, kind: FaultKind, **details: Any) -> None:
+    def _start(self, kind: FaultKind, duration: float = 0.0, **details: Any) -> None:
         facts = self._facts
-        duration = self._rng.uniform(*self._rng.choice([(0.5, 4.0), (4.0, 15.0), (15.0, 40.0)]))
+        duration = duration or self._rng.uniform(*self._rng.choice(DURATIONS))
         until = (
             facts.now if kind in {"stop", "address", "restart", "wipe"} else facts.now + duration
         )

@@ -73,6 +73,8 @@ class ManifestGenerator:
         table = {"name": name, "workload": {"db": self._service()}}
         for _ in range(self._rng.randint(2, 7)):
             table = self._apply_one(table, self._feature_weights)
+        if "rollout" not in table and self._rng.random() < 0.3:
+            table = self._apply_one(table, {self._set_rollout: 1})
         return table
 
     def edit(self, table: Table) -> Table:
@@ -80,7 +82,7 @@ class ManifestGenerator:
         table = deepcopy(table)
         for workload in table["workload"].values():
             workload["env"].pop(FAULT_VARIABLE, None)
-        edits = {self._update: 16, self._break: 8, self._rename: 6, self._remove_workload: 3}
+        edits = {self._update: 16, self._break: 12, self._rename: 6, self._remove_workload: 3}
         for _ in range(self._rng.choice([1, 1, 2])):
             table = self._apply_one(table, self._feature_weights | edits)
         return table

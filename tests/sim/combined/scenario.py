@@ -1,4 +1,7 @@
-"""Plays one seed: deploys, then commands and faults, then time for the fleet to settle."""
+"""Plays one seed: deploys, then commands and faults, then time for the fleet to settle.
+
+A last power cut then shows whether the fleet can still fail over after all those changes.
+"""
 
 from dataclasses import dataclass
 from random import Random
@@ -12,7 +15,7 @@ from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from tests.sim.combined import convergence, diagnosis, edgectl, manifests
 from tests.sim.combined.convergence import Gap
-from tests.sim.combined.facts import RECOVERY_SECONDS, Facts
+from tests.sim.combined.facts import Facts
 from tests.sim.combined.incidents import Incidents
 from tests.sim.combined.operator import RandomOperator
 from tests.sim.combined.regressions import RegressionMonitor
@@ -58,6 +61,9 @@ class CombinedRun:
                 if gaps and not unexplained:
                     self.operator.retry(gaps)
                     gaps, unexplained = self._settle()
+                if not unexplained:
+                    self._incidents.force_failover()
+                    gaps, unexplained = self._settle()
             finally:
                 for process in self.operator.processes:
                     process.kill()
@@ -91,20 +97,20 @@ class CombinedRun:
         for step in steps:
             self._advance(rng.uniform(*rng.choice(PAUSES)))
             step()
-        self.simulation.run(max(self.facts.now, self._incidents.ends_at) + RECOVERY_SECONDS)
 
     def _advance(self, seconds: float) -> None:
         self.simulation.run(self.facts.now + seconds)
 
     def _settle(self) -> tuple[list[Gap], list[str]]:
         """Run until two checks in a row pass. Return the gaps, and the violations among them."""
+        self.simulation.run(max(self.facts.now, self._incidents.ends_at) + CHECK_INTERVAL)
         deadline = self.facts.now + SETTLE_TIMEOUT
         has_passed = False
         while True:
             self.operator.continue_rollouts()
             self._advance(CHECK_INTERVAL)
             gaps = convergence.find_gaps(self.facts)
-            problems = diagnosis.current_problems(self.simulation.hub) if gaps else []
+            problems = diagnosis.current_problems(self.simulation.hub) if gaps else ()
             unexplained = list(diagnosis.find_unexplained(gaps, problems))
             is_settled = has_passed and not unexplained and not self.operator.is_waiting
             if is_settled or self.facts.now > deadline:
