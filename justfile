@@ -102,6 +102,7 @@ _sim:
     python -m tests.sim.campaign strict --first 1 --seeds 3
     python -m tests.sim.campaign jobs --first 1 --seeds 2
     python -m tests.sim.campaign rollouts --first 1 --seeds 1
+    python -m tests.sim.campaign combined --first 1 --seeds 3
 
 # Simulate faults in two or three sites with per-site workloads: `./dev sim-sites 1000`
 sim-sites SEEDS="300" *ARGS:

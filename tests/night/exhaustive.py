@@ -78,6 +78,12 @@ EXHAUSTIVE_PARTS = {
         ("sim-data 1000",),
         (*REPLICATION, "node/failover"),
     ),
+    "sim-combined": Part(
+        25,
+        "simulated manifests, commands and faults together",
+        ("sim-combined 1000",),
+        (*FAILOVER, "node/desired", "node/rollout", "hub/placement", "hub/rollouts", "edge/health"),
+    ),
     "sim-rollouts": Part(
         5, "simulated rollouts", ("sim-rollouts 300",), ("hub/rollouts", "edge/rollout")
     ),

@@ -103,7 +103,8 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
     """Report job runs that were started too often, or again after success.
 
     If a device dies before it reports a finished run, another device may use up the retries. A job
-    with ``failover = "available"`` may be started again by the device that takes it over.
+    with ``failover = "available"`` may be started again by the device that takes it over. So may
+    a run-once job with a volume, which it has to fill on each device.
     """
     starts: dict[tuple[str, str], list[ContainerRun]] = {}
     allowed: dict[tuple[str, str], int] = {}
@@ -111,7 +112,8 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
         workload = _workload(each, signed)
         if each.attempt is None or workload is None or workload.run is None:
             continue
-        where = f" on {each.node}" if workload.failover == "available" else ""
+        fills_volume = each.volumes and not workload.run.at
+        where = f" on {each.node}" if workload.failover == "available" or fills_volume else ""
         key = (f"{each.attempt.run} of {each.slot}", where)
         starts.setdefault(key, []).append(each)
         has_succeeded = any(earlier.exit_code == 0 for earlier in starts[key][:-1])
