@@ -8,6 +8,7 @@ from msgspec import structs
 from edge import conditions
 from edge.ctl.output import tables
 from edge.documents import schemas
+from edge.health import Kind, find_problems
 from edge.model import Run
 from edge.model.jobs import JobStatus
 from edge.runs import schedule
@@ -235,3 +236,12 @@ def test_starting_run_is_a_problem_only_if_it_is_stuck(run: Run) -> None:
     assert (alerts(at(state, busy), busy), doctor(state, busy)) == ([], set())
     assert alerts(at(state, stuck), stuck) == (["workload-down"] if run.is_function else [])
     assert "replicas" in doctor(state, stuck)
+
+
+def test_replica_that_cannot_leave_a_drained_device_is_listed() -> None:
+    active = api_rows(fleet({}))
+    nodes = [structs.replace(each, scheduling="drained") for each in active.nodes]
+    drained = structs.replace(active, nodes=nodes)
+    assert Kind.DRAIN_UNFINISHED not in {each.kind for each in find_problems(active)}
+    (problem,) = (e for e in find_problems(drained) if e.kind is Kind.DRAIN_UNFINISHED)
+    assert (problem.subject.slot, problem.needs_attention) == (SLOT, False)

@@ -17,7 +17,7 @@ class Cause(StrEnum):
 
     BAD_REVISION = "the program fails"
     NO_DEVICE = "no device qualifies"
-    NO_SECRET = "no suitable device has the secret"
+    NO_SECRET = "the secret's value is not sealed for a suitable device"
     DATA_ELSEWHERE = "the data cannot reach a suitable device"
     NO_DATA = "after a change of device, only an operator may create a replicated volume"
     JOB_INTERRUPTED = "the job's attempts were interrupted"
@@ -132,6 +132,12 @@ def _find_causes(
             yield Cause.BAD_REVISION
         elif _has_no_attempts_left(facts, revision, needed):
             yield Cause.JOB_INTERRUPTED
+    yield from _placement_causes(facts, revision, slot, workload)
+
+
+def _placement_causes(
+    facts: Facts, revision: Deployment, slot: str, workload: Workload
+) -> Iterator[Cause]:
     group = _placement_group(revision, workload)
     allowed = set.intersection(*(facts.allowed_devices(slot, each) for each in group))
     candidates = allowed & facts.schedulable_devices()
@@ -140,8 +146,10 @@ def _find_causes(
     if not candidates:
         yield Cause.NO_DEVICE
     if any(each.secrets for each in group):
-        candidates &= facts.secrets[revision.name].keys()
-        if not candidates:
+        copies = facts.secrets[revision.name]
+        candidates &= copies.keys()
+        outdated = {name for name, each in copies.items() if each.version < copies[""].version}
+        if not candidates or any(e.slot == slot and e.node in outdated for e in facts.running()):
             yield Cause.NO_SECRET
     holders = set[str]().union(*(facts.data_holders(revision.name, each) for each in group))
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from edge import conditions, health
+from edge.ctl import health_rows
+from edge.ctl.fleet.fleet import open_fleet
 from edge.health.problems import Kind, Problem
 from edge.names import deployment_of
-from edge.sim.hub import SimHub
-from hub.api import health_rows
 from tests.sim.combined.convergence import Cause, Gap
 
 KINDS_BY_CAUSE = {
@@ -30,8 +30,10 @@ KINDS_BY_CAUSE = {
 }
 
 
-def current_problems(hub: SimHub) -> tuple[Problem, ...]:
-    return health.find_problems(health_rows.collect_rows(hub.state, hub.now))
+def current_problems() -> tuple[Problem, ...]:
+    """Return the problems as `edgectl status` and `doctor` find them."""
+    with open_fleet() as fleet:
+        return health.find_problems(health_rows.collect_rows(fleet))
 
 
 def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterator[str]:

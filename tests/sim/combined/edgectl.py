@@ -16,7 +16,7 @@ from queue import SimpleQueue
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
-from edge.ctl import main
+from edge.ctl import health_rows, main
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
@@ -133,7 +133,10 @@ class _SimConnection(HubConnection):
     def _request(
         self, method: str, path: str, body: bytes | None, headers: Headers, wait: float
     ) -> HttpReply:
-        if "/calls" in path or not isinstance(threading.current_thread(), Process):
+        thread = threading.current_thread()
+        if "/calls" in path or not (
+            isinstance(thread, Process) or thread is threading.main_thread()
+        ):
             raise Unreachable("simulated devices take no remote calls")
         kernel = self._hub.kernel
         ends_at = kernel.now + wait
@@ -188,6 +191,7 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
             (os, "fsync", lambda _: None),
             (sys, "stdin", io.StringIO()),
             (socket, "getaddrinfo", _refuse_network),
+            (health_rows, "_broker_problem", lambda _: ""),
             (Fleet, "_new_connection", lambda *_: _SimConnection(simulation, api)),
             (ImageResolver, "open_lookup", lambda *_: closing(_SimRegistry())),
         ):

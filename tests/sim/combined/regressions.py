@@ -49,7 +49,7 @@ class RegressionMonitor:
         runs = [each for each in facts.runs(newest.name) if each.attempt is None]
         has_failed = any(e.version == newest.version and is_bad(facts.workload(e)) for e in runs)
         revision = facts.fallback(newest) if has_failed else newest
-        if revision is None:
+        if revision is None or (revision is newest and not self._has_finished_jobs(newest, since)):
             return None
         services = {slot: each for slot, each in facts.slots(revision) if each.run is None}
         recent = [each for each in runs if (each.ended_at or facts.now) > since]
@@ -58,6 +58,12 @@ class RegressionMonitor:
             for e in recent
         )
         return revision if is_settled else None
+
+    def _has_finished_jobs(self, revision: Deployment, at: float) -> bool:
+        """Return whether no job can still fail the rollout."""
+        jobs = {slot: each for slot, each in self._facts.slots(revision) if each.run}
+        runs = (e for e in self._facts.runs(revision.name) if e.version == revision.version)
+        return jobs.keys() <= {e.slot for e in runs if e.exit_code == 0 and (e.ended_at or at) < at}
 
     def _check_start(self, run: ContainerRun) -> None:
         facts = self._facts

@@ -69,8 +69,6 @@ class CombinedRun:
                     process.kill()
         for gap in gaps:
             self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
-        for problem in diagnosis.current_problems(self.simulation.hub):
-            self.simulation.log("problem", "hub", f"{problem.kind.title}: {problem.summary}")
         violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
         return CombinedResult(
             problems=(*runner.check_safety(self.simulation), *violations),
@@ -110,10 +108,14 @@ class CombinedRun:
             self.operator.continue_rollouts()
             self._advance(CHECK_INTERVAL)
             gaps = convergence.find_gaps(self.facts)
-            problems = diagnosis.current_problems(self.simulation.hub) if gaps else ()
+            is_late = self.facts.now > deadline
+            is_infeasible = gaps and all(each.causes for each in gaps)
+            problems = diagnosis.current_problems() if is_infeasible or is_late else ()
             unexplained = list(diagnosis.find_unexplained(gaps, problems))
             is_settled = has_passed and not unexplained and not self.operator.is_waiting
-            if is_settled or self.facts.now > deadline:
+            if is_settled or is_late:
+                for each in problems:
+                    self.simulation.log("problem", "ctl", f"{each.kind.title}: {each.summary}")
                 return gaps, unexplained
             has_passed = not unexplained
 
