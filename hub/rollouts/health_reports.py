@@ -143,9 +143,10 @@ def _relevant_rollouts(
     sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
     """Return the deployments in a rollout that a device runs or is assigned."""
-    running = status.latest.report.replicas if status.latest else ()
-    names = {each.deployment for each in (assignment.replicas if assignment else ())}
-    return sorted(names.union(e.deployment for e in running) & sources.rollouts.keys())
+    names = {each.deployment for each in status.replicas}
+    if assignment:
+        names.update(each.deployment for each in assignment.replicas)
+    return sorted(names & sources.rollouts.keys())
 
 
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
@@ -361,8 +362,7 @@ def _needed_proofs(
         return ()
     scope = sources.rollouts[name].scope
     selected = sources.evidence[name]
-    report = status.latest.report if status.latest else None
-    running = _slots_on_new_revision(report.replicas if report else (), scope)
+    running = _slots_on_new_revision(status.replicas, scope)
     assigned = _slots_on_new_revision(assignment.replicas, scope)
     # Removing a slot of the new revision counts as a rollback too.
     updates = bool(assigned - running)

@@ -187,7 +187,9 @@ def is_device_in_rollout(states: RolloutStates, assigned: Assignment | None) -> 
 
 def is_device_on_wrong_revision(states: RolloutStates, assigned: Assignment | None) -> bool:
     """Return whether a device has yet to update or roll back, although the rollout is over."""
-    for place in assigned.replicas if assigned else ():
+    if assigned is None:
+        return False
+    for place in assigned.replicas:
         state = states.get(place.deployment)
         if state is not None and place.version != state.target_revision:
             return True

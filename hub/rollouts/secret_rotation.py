@@ -249,7 +249,7 @@ class _Step:
         self.deployment = deployment
         self.now = inputs.now
         self.devices: dict[str, _Device] = {each.status.name: each for each in devices}
-        self.workloads = {each.name: each for each in deployment.workloads}
+        self.workloads = deployment.workloads_by_name
         self.deadline = rules.deadline(deployment)
         self.before = before or Rotation(versions={})
         self.versions = versions
@@ -381,10 +381,8 @@ class _Step:
             if running is None or not running.version < place.version == self.deployment.version:
                 continue
             old = self.inputs.history.deployment(place.deployment, running.version)
-            before = (
-                each for each in (old.workloads if old else ()) if each.name == place.workload
-            )
-            if not any(replacement.can_keep_container(e, self.workloads[e.name]) for e in before):
+            before = old.workloads_by_name.get(place.workload) if old else None
+            if not (before and replacement.can_keep_container(before, self.workloads[before.name])):
                 return True
         return False
 

@@ -181,7 +181,7 @@ def _with_dependencies(
     deployment: Deployment, units: list[RolloutReplica]
 ) -> tuple[RolloutReplica, ...]:
     """Return the replicas with their ``needs`` and ``is_required`` filled in."""
-    workloads = {each.name: each for each in deployment.workloads}
+    workloads = deployment.workloads_by_name
     needs = {name: sorted(dependencies.all_dependencies(workloads, name)) for name in workloads}
     required = {name for name in workloads if dependencies.is_run_once_job(name, workloads)}
     required.update(*needs.values())
