@@ -49,8 +49,10 @@ HEARTBEAT_INTERVAL = 10.0  # seconds; only while this device cannot reach the hu
 HEARTBEAT_FORWARDER_COUNT = 2  # hub-connected neighbours that get each heartbeat
 ACK_COPIES_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
 SUSPICION_FANOUT = 8  # members that are sent a suspicion immediately
-GOSSIP_MISMATCH_GRACE, GOSSIP_SYNC_INTERVAL = 1.0, 3.0
-"""Seconds that a peer's gossip checksum may differ before a sync, and seconds between syncs."""
+GOSSIP_MISMATCH_GRACE = 1.0
+"""Seconds that a peer's gossip checksum may differ before a sync."""
+GOSSIP_SYNC_INTERVAL = 3.0
+"""Seconds between syncs."""
 SYNC_ENTRIES_MAX = 300  # gossip entries in the reply to one sync
 SUSPICION_PROBE_INTERVAL = 1.0  # seconds between probes caused by others
 

@@ -90,7 +90,8 @@ class Mesh(Struct, kw_only=True):
         except OSError:
             sock.close()
             raise
-        self._socket, self.address = sock, sock.getsockname()[:2]
+        self._socket = sock
+        self.address = sock.getsockname()[:2]
         self._is_dual = is_dual
         self._wakeup_pipe = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         self._thread = threading.Thread(target=self._run, name="mesh", daemon=True)

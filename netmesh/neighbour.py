@@ -220,6 +220,5 @@ class Neighbour(Struct, kw_only=True):
             is_indirect=self.is_indirect and self.is_reachable,
             has_hub=self.is_connected_to_hub,
             reason=self.reason,
-            round_trip=self.estimate.rtt,
             heartbeat=heartbeat,
         )

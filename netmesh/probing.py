@@ -32,13 +32,19 @@ RTT_SAMPLE_INTERVAL = 2.0
 """Seconds after which even an active neighbour is probed, to measure the round-trip time."""
 DIRECT_RETRY_INTERVAL = 2.0  # seconds, while an indirect route is in use
 INDIRECT_PROBE_COUNT = 2  # neighbours asked to forward a probe, per round
-INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
-"""A silent peer is also probed via neighbours, other addresses and the broker every N rounds."""
+INDIRECT_ROUNDS = 2
+"""A silent peer is also probed via neighbours every N rounds."""
+OTHER_ADDRESS_ROUNDS = 3
+"""Likewise at its other addresses."""
+BROKER_ROUNDS = 4
+"""Likewise via the broker."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
 OVERLOAD_SCORE_MAX = 8.0
 TIMEOUT_PER_OVERLOAD_POINT = 0.15  # extra seconds of silence per point of bad local health
-ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
-"""Seconds and probes without any reply, after which this device counts as isolated."""
+ISOLATED_AFTER = 0.4
+"""Seconds without any reply, after which this device counts as isolated."""
+ISOLATED_PROBES = 3
+"""The unanswered probes that are needed as well."""
 PEER_RESTART_GRACE_PERIOD = 15.0
 """Seconds for which a peer that announced a daemon restart may be silent.
 

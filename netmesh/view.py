@@ -62,8 +62,6 @@ class Peer(Struct, frozen=True, kw_only=True):
     """Whether the peer reports that it is connected to the hub."""
     reason: str = ""
     """A short explanation of the peer's current state, for users."""
-    round_trip: float = 0.0
-    """The smoothed round-trip time in seconds; 0.0 before the first reply."""
     heartbeat: bytes = b""
     """The peer's newest signed heartbeat, to be forwarded to the hub; b"" if there is none."""
 

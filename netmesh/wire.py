@@ -140,8 +140,9 @@ class DatagramHeader(msgspec.Struct, frozen=True):
     count: int
 
 
-FLAG_HUB_CONNECTED, FLAG_LEAVING, FLAG_RESTARTING = 1, 2, 4
-"""Sender flags: it is connected to the hub, is leaving, or is restarting its daemon."""
+FLAG_HUB_CONNECTED = 1  # the flags describe the sender
+FLAG_LEAVING = 2
+FLAG_RESTARTING = 4  # its daemon restarts
 FLAG_ANSWERS_QUERIES = 8
 """The sender understands `LivenessQuery`. Releases up to 0.2.0 would reject it as forged."""
 _encoder = msgspec.msgpack.Encoder()

@@ -222,7 +222,7 @@ class _Daemon:
             report_due=self.report_due,
             status_due=self.status_due,
             accept_documents=self._receive_documents,
-            load_data_rules=lambda _: self.services.wake("failover"),
+            load_data_rules=lambda: self.services.wake("failover"),
             message_handlers=[self.services.handle_message],
             view_listeners=[lambda: self.services.wake("neighbours")],
         )

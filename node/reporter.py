@@ -78,7 +78,7 @@ class StatusReporter:
         bundles = self._services.bundles.loaded
         return status.build_status(self._agent, self._hub.state, self.replica_statuses()) | {
             "pid": os.getpid(),
-            "site_view": self._daemon.failover.status(),
+            "site_view": self._daemon.failover.failover_loop.status(),
             "trouble": self._agent.facts.trouble,
             "firewall": self._agent.facts.firewall,
             "problems": to_builtins(self._agent.problems.current()),

@@ -42,6 +42,8 @@ from edge.documents import (
 from edge.documents.base import SettingsDocument
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.documents.operator_signed import APPROVAL_PENDING
+from edge.documents.voices import PlanSlot, SiteMember
+from edge.model import ReplicaPlace
 from edge.trust import grants
 from edge.trust.grants import ReleaseHead
 from edge.trust.verdict import Accepted, Known
@@ -188,6 +190,19 @@ class Ledger:
     def plan(self) -> Plan | None:
         """Return the newest failover plan of this device's site, if any."""
         return self.plans.get(self.site_of(self.me))
+
+    @property
+    def plan_members(self) -> tuple[SiteMember, ...]:
+        return self.plan.members if self.plan else ()
+
+    @property
+    def plan_slots(self) -> tuple[PlanSlot, ...]:
+        return self.plan.slots if self.plan else ()
+
+    @property
+    def assigned_replicas(self) -> tuple[ReplicaPlace, ...]:
+        """Return the replicas in the hub's assignment, including any that this device refuses."""
+        return self.assignment.replicas if self.assignment else ()
 
     def word_on(self, device: str) -> Node | Voucher | None:
         """Return the document that sets a device's site and labels: approval or join token."""

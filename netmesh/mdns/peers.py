@@ -25,7 +25,8 @@ from netmesh.view import Address, MeshView
 
 BROWSER_COMMAND = workers.python_command("netmesh.mdns.browser")
 FIRST_SEARCH_DURATION = 330.0  # seconds; longer than a later search and its pause
-SEARCH_DURATION, SEARCH_PAUSE_RANGE = 20.0, (180.0, 300.0)  # seconds
+SEARCH_DURATION = 20.0  # seconds
+SEARCH_PAUSE_RANGE = (180.0, 300.0)  # seconds
 SEARCH_START_DELAY = 2.0  # seconds; known addresses are tried first
 POLL_INTERVAL = 1.0  # seconds, while a peer is missing
 RESTART_DELAY = 10.0  # seconds before restarting a subprocess that exited

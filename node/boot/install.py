@@ -35,8 +35,9 @@ SYSTEMD_UNIT_DIR = Path(__file__).parents[1] / "systemd"
 SELFTEST_STEP_DESCRIPTION = "check that Podman can start a container"
 APPARMOR_STEP_DESCRIPTION = "reload Podman's AppArmor profile; containers keep running"
 RESET_STEP_DESCRIPTION = "replace the release from `edgectl upgrade` with this installation"
-JOIN_TIMEOUT, POLL_INTERVAL = 60.0, 0.5
-"""Seconds that `edge-node install` waits for enrolment, and seconds between its checks."""
+JOIN_TIMEOUT = 60.0
+"""Seconds that `edge-node install` waits for enrolment."""
+POLL_INTERVAL = 0.5
 
 
 class InstallOptions(Struct, frozen=True, kw_only=True):

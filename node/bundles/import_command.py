@@ -27,7 +27,9 @@ from node.bundles.staging import ImportRecord, Staging
 from node.device.device import Device, open_device_state
 from node.settings import Settings
 
-FAILURE, ROLLOUT_FAILED, TIMED_OUT = 1, 6, 7  # as for edgectl
+FAILURE = 1  # as for edgectl
+ROLLOUT_FAILED = 6  # as for edgectl
+TIMED_OUT = 7  # as for edgectl
 POLL_INTERVAL = 0.5  # seconds
 SETTLE_TIME = 5.0
 """Seconds for which the result must stand, as for a restarted replica in `edgectl deploy`.
@@ -154,7 +156,8 @@ def _follow(
                 states |= {each: "updating"} if states[each] == "updated" else {}
             if "failed" in states.values() and not revisions:
                 revisions = _bundled_revisions(settings)
-            for each, state in states.items() if current else ():
+            for each in current.get("devices", ()):
+                state = states[each]
                 line = f"{_name(device, each)}: {describe_state(each, state, collected, revisions)}"
                 if printed.get(each) != line:
                     printed[each] = line
@@ -182,10 +185,8 @@ def _recently_restarted(
 def _bundled_revisions(settings: Settings) -> dict[str, int]:
     """Return the newest revision that the bundle assigns, for the deployments known here."""
     ledger = open_device_state(settings, None, os.urandom, time.time).ledger
-    assigned = [(e.version, e.slot) for e in (ledger.plan.slots if ledger.plan else ())]
-    assigned += [
-        (e.version, e.slot) for e in (ledger.assignment.replicas if ledger.assignment else ())
-    ]
+    assigned = [(e.version, e.slot) for e in ledger.plan_slots]
+    assigned += [(e.version, e.slot) for e in ledger.assigned_replicas]
     return {deployment_of(slot): version for version, slot in sorted(assigned)}
 
 

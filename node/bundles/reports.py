@@ -42,7 +42,7 @@ class SiteReports(Struct):
         state = (self.context.statuses(), agent.rollouts.failures(), agent.ledger.revision)
         if state == self._signed_state or (report := await self.context.build_report()) is None:
             return
-        members = agent.ledger.plan.members if agent.ledger.plan else ()
+        members = agent.ledger.plan_members
         planned = next((each.address for each in members if each.device == report.device), "")
         # The hub reads it much later, when the neighbours' liveness is out of date.
         report = fit_report(replace(report, neighbours=(), address=report.address or planned))

@@ -2,7 +2,9 @@
 
 from typing import NamedTuple
 
-DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = 2, 3, 4  # fields of mountinfo before the separator
+DEVICE_FIELD = 2  # fields of mountinfo before the separator
+ROOT_FIELD = 3
+MOUNT_POINT_FIELD = 4
 OPTIONAL_FIELDS_SEPARATOR = " - "
 OCTAL_PATH_ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 

@@ -98,7 +98,8 @@ DEFAULT_PID_MAX = 32_768
 """The kernel's default pid_max, which also caps the process ulimit that Podman sets."""
 DEFAULT_MAX_OPEN_FILES = 1_048_576
 """Podman's default. systemd's own limit can be 2**30, which makes some programs very slow."""
-UCRED_BYTES, PID_BYTES = 12, 4  # struct ucred of unix(7) starts with the PID
+UCRED_BYTES = 12  # struct ucred of unix(7)
+PID_BYTES = 4  # its first field
 CAP_SYS_RESOURCE = 24  # linux/capability.h
 HOST_UID_MAP = ["0", "0", "4294967295"]
 

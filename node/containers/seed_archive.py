@@ -55,7 +55,9 @@ def _header(entry: FolderEntry | None, size: int, modified_at: float, *, is_shar
     """Return the tar header of an entry, or of the top folder."""
     header = tarfile.TarInfo(entry.path if entry else ".")
     mode = entry.mode if entry else TOP_FOLDER_MODE
-    header.mode, header.size, header.mtime = mode, size, int(modified_at)
+    header.mode = mode
+    header.size = size
+    header.mtime = int(modified_at)
     if entry is None or entry.is_folder:
         header.type = tarfile.DIRTYPE
         header.mode = SHARED_FOLDER_MODE if is_shared and mode & S_IROTH else mode

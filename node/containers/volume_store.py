@@ -71,8 +71,9 @@ class VolumeStore:
             if volume and volume.uses_anonymous_volume:
                 self._pin(volume)
             raise
-        for record in inventory.metadata_volume_names(volume) if volume else ():
-            self._api.delete(f"/volumes/{record}")
+        if volume:
+            for record in inventory.metadata_volume_names(volume):
+                self._api.delete(f"/volumes/{record}")
 
     def import_empty_image(self) -> None:
         """Make sure that `EMPTY_IMAGE` is in Podman's store."""

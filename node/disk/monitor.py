@@ -26,8 +26,10 @@ from node.disk.rules import Consumer, DiskStats, Space
 from node.settings import Settings
 
 DEFAULT_STORE = Path("/var/lib/containers/storage")
-CHECK_INTERVAL, LOW_CHECK_INTERVAL = 10.0, 2.0
-"""Seconds between checks of the free space: normally, and while a disk is full."""
+CHECK_INTERVAL = 10.0
+"""Seconds between checks of the free space."""
+LOW_CHECK_INTERVAL = 2.0
+"""The same while a disk is full."""
 STOP_GRACE = 5.0
 """Seconds for which Podman may try to stop a writer with its stop signal."""
 RESTART_WAIT = 2.0

@@ -56,7 +56,9 @@ class DowntimeExchange:
 
     def _publish(self, now: float) -> None:
         """Save the notices, then gossip them. On a full disk they last until the next restart."""
-        saved, timers = state = (self.tracker.saved, self.tracker.timers)
+        saved = self.tracker.saved
+        timers = self.tracker.timers
+        state = (saved, timers)
         if state != self._written and self._writes.take(now):
             self._written = state
             try:

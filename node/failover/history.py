@@ -6,7 +6,6 @@ longer claim. While an owner is missing after a boot, its neighbours share what 
 """
 
 from collections.abc import Mapping
-from contextlib import suppress
 
 import msgspec
 from msgspec import Struct, field
@@ -129,8 +128,7 @@ def _is_missing(inputs: FailoverInput, device: str) -> bool:
 
 def _read_gossip(inputs: FailoverInput, device: str, slot: Slot) -> ReplicaHistory:
     if body := inputs.view.gossip.get(device, {}).get(_gossip_key(slot)):
-        with suppress(*decoding.DECODE_ERRORS):
-            return msgspec.msgpack.decode(body, type=ReplicaHistory)
+        return decoding.try_decode(body, ReplicaHistory, codec=decoding.MSGPACK) or NO_HISTORY
     return NO_HISTORY
 
 

@@ -125,7 +125,7 @@ class FailoverLoop:
     """None until a device of the site plans a downtime, to save memory."""
     data: DataRules | None = None
     """None until the site replicates or moves data, to save memory."""
-    load_data_rules: Callable[["FailoverLoop"], None] = lambda _: None
+    load_data_rules: Callable[[], None] = lambda: None
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _power_cuts: PowerCutGuard = field(init=False)
@@ -311,7 +311,7 @@ class FailoverLoop:
         inputs = self._build_input(view)
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
-        self.load_data_rules(self)
+        self.load_data_rules()
         if self.data:
             inputs = self.data.step(inputs, now)
         awaited = set(self._power_cuts.waiting.values())

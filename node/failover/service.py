@@ -8,7 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any
 
 from edge import topics
 from edge.errors import ConfigError
@@ -55,7 +54,7 @@ class FailoverService:
     status_due: asyncio.Event
     accept_documents: Callable[[bytes], None]
     """Called with each batch of signed documents that was fetched from a neighbour."""
-    load_data_rules: Callable[[FailoverLoop], None] = lambda _: None
+    load_data_rules: Callable[[], None]
     mesh: Mesh = field(init=False)
     """The site's gossip mesh. It exists from the start, but listens only after `open`."""
     failover_loop: FailoverLoop = field(init=False)
@@ -143,10 +142,6 @@ class FailoverService:
         self.agent.emit_event("leaving", self.agent.device.name, "moving replicas to other devices")
         self.failover_loop.leave()
         self.report_due.set()
-
-    def status(self) -> dict[str, Any]:
-        """Return the site information that ``edge-node status`` shows."""
-        return self.failover_loop.status()
 
     def active_features(self) -> tuple[str, ...]:
         """Return what the status report says about a reboot, so that the hub moves the gateway."""

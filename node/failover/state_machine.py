@@ -136,9 +136,11 @@ class FailoverStateMachine:
 
         ``rejoin`` can only be applied once their uptime is known.
         """
+        if inputs.is_local_known:
+            return []
         return [
             slot
-            for slot in (() if inputs.is_local_known else self._owned_slots(inputs))
+            for slot in self._owned_slots(inputs)
             if inputs.movable[slot].workload.failover != "strict"
             if any(each.term > self.ownership.current_term(slot) for each in claimed.get(slot, ()))
             or inputs.planned.get(slot, ("", 0))[1] > self.ownership.current_term(slot)

@@ -96,11 +96,13 @@ def rank_candidates(
     ask = movable.placement_request
     eligible: list[str] = []
     reasons: dict[NodeName, str] = {}
-    hosts = {
-        device
-        for slot, device in (owners.items() if movable.follows else ())
-        if deployment_of(slot) == movable.deployment and workload_of(slot) in movable.follows
-    }
+    hosts: set[str] = set()
+    if movable.follows:
+        hosts = {
+            device
+            for slot, device in owners.items()
+            if deployment_of(slot) == movable.deployment and workload_of(slot) in movable.follows
+        }
     for device in sorted(candidates):
         if (node := nodes.get(device)) is None:
             continue

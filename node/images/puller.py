@@ -35,8 +35,9 @@ LOCAL_REGISTRY = "localhost"
 """The registry in the reference of a built or local image, which no registry has."""
 LAYER_ATTEMPTS_MAX = 12
 """Pulls of one layer before the reconciler's backoff applies. Each rules out a source."""
-PROGRESS_DELAY, PROGRESS_POLL_INTERVAL = 2.0, 0.5
-"""Seconds until a pull shows its first progress message, and between checks for a new one."""
+PROGRESS_DELAY = 2.0
+"""Seconds until a pull shows its first progress message."""
+PROGRESS_POLL_INTERVAL = 0.5
 
 
 class ImagePuller(Struct, kw_only=True):

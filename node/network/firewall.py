@@ -73,9 +73,10 @@ class Firewall:
         self._was_missing |= is_table_missing()
         script = self._rules + nft_table.render_nft_update_script(desired, {})
         commands.run_checked("nft", "-f", "-", text=script)
-        for address in nft_table.firewalled_addresses(desired) if self._was_missing else ():
-            family = "ipv6" if ":" in address else "ipv4"
-            conntrack.delete("--family", family, "--orig-dst", address)
+        if self._was_missing:
+            for address in nft_table.firewalled_addresses(desired):
+                family = "ipv6" if ":" in address else "ipv4"
+                conntrack.delete("--family", family, "--orig-dst", address)
         if desired:  # otherwise the containers' addresses are not known yet
             self._was_missing = False
         self.applied = desired

@@ -39,8 +39,9 @@ NFTABLES_RETRY_DELAY = 5.0
 """Seconds before nftables is tried again after a failure."""
 SETUP_RETRY_DELAY = 15.0
 """Seconds between attempts to create the table on a device that has started without it."""
-PORT_FREE_TIMEOUT, PORT_POLL_INTERVAL = 2.0, 0.1
-"""Seconds to wait for a port to become free, and between checks."""
+PORT_FREE_TIMEOUT = 2.0
+"""Seconds to wait for a port to become free."""
+PORT_POLL_INTERVAL = 0.1
 DRAIN_DELAY = 0.2
 """Seconds between telling other devices that a container will stop, and stopping it."""
 VETH_RECHECK_DELAY = 1.0
@@ -395,7 +396,7 @@ class NetworkManager:
         }
         if self._allowed_cache[0] != ledger.revision:
             self._allowed_cache = (ledger.revision, {})
-            devices = [each.name for each in ledger.plan.members] if ledger.plan else []
+            devices = [each.name for each in ledger.plan_members]
             self._names = ReplicaNames(ledger.deployments, devices)
         cache = self._allowed_cache[1]
         for key in sorted(callers - cache.keys()):

@@ -24,8 +24,10 @@ LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK = 20, 0x5475_0000
 
 Connections to a service rotate through the buckets, which its replicas share.
 """
-TEST_CONNECTION_MARK, TEST_CONNECTION_OCTET = 0x5476_0000, 255
-"""Packet mark and last source address octet of connections made on a container's behalf."""
+TEST_CONNECTION_MARK = 0x5476_0000
+"""The packet mark of connections made on a container's behalf."""
+TEST_CONNECTION_OCTET = 255
+"""The last octet of their source address."""
 SERVERLESS_PACKET_MARK = 0x5477_0000
 """Packet mark that allows a packet to reach a serverless function."""
 WILDCARD_ADDRESSES = frozenset({"", "::"})
@@ -223,8 +225,10 @@ def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Itera
         if name.service.opens_all_ports_to(endpoint.deployment):
             neighbours.add((name.service.deployment, name.service.workload))
             yield "may_call_any", f"{address} . {name.address}", ""
+    if not neighbours:
+        return
     # Members of a cluster often announce their own IP address to each other.
-    for other in state.endpoints if neighbours else ():
+    for other in state.endpoints:
         if other.address and (other.deployment, other.workload) in neighbours:
             yield "may_call_any", f"{address} . {other.address}", ""
 

@@ -29,8 +29,8 @@ The prefix is needed because failover already uses the plain replica ID as a gos
 """
 PROCESS_GOSSIP_PREFIX = f"{DEFERRED_KEY_PREFIX}pids"
 """Prefix of the gossip keys that list the process ID of each container address."""
-PROCESS_RECORD_BYTES, PROCESS_RECORDS_PER_ENTRY = 4, 32
-"""A record is an address's last octet and a hash. A gossip entry holds 128 bytes."""
+PROCESS_RECORD_BYTES = 4  # an address's last octet and a hash
+PROCESS_RECORDS_PER_ENTRY = 32  # a gossip entry holds 128 bytes
 LAST_RESORT_PERIOD = 15.0
 """Seconds for which a silent device gets new connections if no other has a replica.
 
@@ -310,7 +310,7 @@ def lan_dns_records(
     if settings is None or not settings.dns:
         return None
     records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
-    for member in ledger.plan.members if ledger.plan else ():
+    for member in ledger.plan_members:
         is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue

@@ -36,7 +36,10 @@ STOP_MARGIN = 30.0
 
 
 class Coordinator(Struct, kw_only=True):
-    """The `DowntimeCoordinator`. Its state is in the failover loop and in files."""
+    """Agrees this device's downtime with its workloads and its neighbours.
+
+    Its state is in the failover loop and in files.
+    """
 
     failover: FailoverService
     prober: Prober
@@ -48,7 +51,7 @@ class Coordinator(Struct, kw_only=True):
     """Whether to go down whatever objects."""
 
     async def find_blocker(self, *, reboots: bool) -> str:
-        """Return why the device must not go down now, or ""."""
+        """Return why the device must not go down now, or "". Poll this only while it wants to."""
         if self.is_forced:
             return ""
         own = (self._job_blocker() or await self._busy_blocker()) if reboots else ""
@@ -56,7 +59,11 @@ class Coordinator(Struct, kw_only=True):
         return own or self._site_blocker() or rules.respread_blocker(self.site.inputs)
 
     async def begin(self, *, reboots: bool, seconds: float) -> str:
-        """Prepare to go down for at most ``seconds``; return "", or why it cannot go now."""
+        """Prepare to go down for at most ``seconds``; return "", or why it cannot go now.
+
+        It gets the neighbours' permit, and asks them to leave its replicas with data alone. With
+        ``reboots``, it also hands over the other replicas.
+        """
         if blocker := await self.find_blocker(reboots=reboots):
             return blocker
         tracker = self.site.tracker
@@ -171,9 +178,7 @@ class Coordinator(Struct, kw_only=True):
     def _gateway_blocker(self) -> str:
         ledger = self.failover.agent.ledger
         peers = self.site.inputs.view.peers.values()
-        is_gateway = any(
-            each.by == ledger.me for each in (ledger.plan.doors if ledger.plan else ())
-        )
+        is_gateway = ledger.plan and any(each.by == ledger.me for each in ledger.plan.doors)
         has_successor = any(each.state == "alive" and each.has_hub for each in peers)
         return "this device is the site's gateway" if is_gateway and has_successor else ""
 

@@ -25,7 +25,6 @@ from node.desired.agent import Agent
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.remote.stream import CallStream
-from node.runs.scheduler import JobScheduler
 
 
 class Copies(Protocol):
@@ -67,18 +66,16 @@ class HandlerContext:
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""
     traffic: NetworkManager
-    runs: Callable[[], JobScheduler]
-    """Returns this device's job scheduler."""
-    reconciler: Callable[[], Reconciler] | None = None
-    on_volumes_changed: Callable[[], None] = lambda: None
+    reconciler: Reconciler
+    on_volumes_changed: Callable[[], None]
     """Called after a call that may have created or removed a volume."""
-    reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]] | None" = None
+    reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]]"
     """Handles ``reboot``, which needs the layers above this one."""
-    copies: Callable[[], Copies] | None = None
+    copies: Callable[[], Copies]
     """Loads the replication code, which needs the layers above this one."""
-    has_copies: Callable[[], bool] = lambda: False
+    has_copies: Callable[[], bool]
     """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
-    failure_log: Path | None = None
+    failure_log: Path
     """The file with the log of the last failed upgrade."""
     pause_folder: Path | None = None
     """The folder that is locked while containers are paused for a snapshot."""
@@ -166,7 +163,9 @@ def workload_to_authorize_container(
         if container_spec.spec_digest(replica, context.host) == container.spec:
             return RemoteCallTarget(deployment=replica.deployment, workload=replica.workload)
     revision = context.agent.revisions.get((container.deployment, container.version))
-    for workload in revision.workloads if revision else ():
+    if revision is None:
+        return None
+    for workload in revision.workloads:
         if workload.name == container.workload:
             return RemoteCallTarget(deployment=container.deployment, workload=workload)
     return None

@@ -155,7 +155,9 @@ def _header(path: str, status: os.stat_result) -> tarfile.TarInfo:
     if kind is None:
         raise RuntimeFailure(f"cannot copy {path}: it is a device file; remove it")
     member = tarfile.TarInfo(path)
-    member.type, member.mode, member.mtime = kind, stat.S_IMODE(status.st_mode), status.st_mtime
+    member.type = kind
+    member.mode = stat.S_IMODE(status.st_mode)
+    member.mtime = status.st_mtime
     member.uid = status.st_uid
     member.gid = status.st_gid
     return member

@@ -47,7 +47,6 @@ def _changing_volumes(handler: Handler) -> Handler:
 
 
 async def _reboot(call: RemoteCall, stream: CallStream) -> None:
-    assert call.context.reboot is not None  # noqa: S101 - the daemon provides it
     await call.context.reboot(call, stream)
 
 

@@ -32,7 +32,7 @@ async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
     The run continues if the operator disconnects.
     """
     request = call.decode_body(RunJobRequest)
-    runs = call.context.runs()
+    runs = call.context.reconciler.core.runs
     slot = Slot(request.slot)
     message = None
     if request.has_message:
@@ -123,10 +123,12 @@ class _Output:
         agent = self._context.agent
         host = self._context.host
         own = [e for e in agent.observed.containers if e.attempt and e.attempt.run == self._run]
+        if not own:
+            return None
         catalog = LogCatalog(
             containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs
         )
-        for source in catalog.find(own[0].slot) if own else ():
+        for source in catalog.find(own[0].slot):
             log = source.open()
             log.skip_before(int(self._started_at * NANOS_PER_SECOND))
             return log

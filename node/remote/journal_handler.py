@@ -30,8 +30,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Send the log as text."""
     request = call.decode_body(JournalRequest)
     if request.failed_upgrade:
-        path = call.context.failure_log
-        content = files.read(path, at_most=MAX_FAILURE_LOG_BYTES) if path else None
+        content = files.read(call.context.failure_log, at_most=MAX_FAILURE_LOG_BYTES)
         if content is None:
             raise ConfigError("cannot show the log: no upgrade has failed on this device")
         await stream.send(content)

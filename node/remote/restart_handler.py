@@ -34,8 +34,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         raise ConfigError(f"{problem}; use `edgectl run`")
     if recreate and (paths := await context.runtime.written_files(before.id)) != ():
         await stream.send(written_files.describe_loss(paths).encode())
-    assert context.reconciler is not None  # noqa: S101 - the daemon provides it
-    with context.reconciler().operator_restart(before, recreate=recreate):
+    with context.reconciler.operator_restart(before, recreate=recreate):
         # A container in a crash loop may be running again since it was observed.
         stop_error = await _stop(call) if before.is_running or recreate else ""
         with suppress(TimeoutError):

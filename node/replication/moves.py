@@ -15,8 +15,9 @@ from node.replication.orders import OrderResult
 
 RETRY_DELAYS = (0.3, 0.7, 2.0, 4.0, 8.0, 15.0)
 """Seconds between rounds over all targets, which outlast a short network break."""
-QUICK_COPY, MAX_COPIES = 1.5, 3
+QUICK_COPY = 1.5
 """Copying is repeated until it takes at most these seconds, so that the last sync is short."""
+MAX_COPIES = 3
 RECOPY_AFTER = 10.0
 PREPARATION_TIMEOUT = 1800.0
 """Seconds for which the target may pull images, and a job may keep running."""

@@ -7,7 +7,7 @@ the key changes with the manifest.
 
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -29,7 +29,6 @@ DataHold = Literal["", "outdated", "restored", "vanished", "retired"]
 - ``vanished``: a volume has lost all its files across a boot.
 - ``retired``: another record has taken over the copy's volumes.
 """
-EntryT = TypeVar("EntryT")
 
 
 class Notice(Struct, frozen=True, array_like=True):
@@ -142,15 +141,11 @@ def decode_gossip(gossip: Mapping[str, Mapping[str, bytes]]) -> Iterator[Announc
     for device, entries in sorted(gossip.items()):
         for name in sorted(each for each in entries if each.startswith(NOTICE_KEY_PREFIX)):
             key = name.removeprefix(NOTICE_KEY_PREFIX)
-            if notice := _decode(entries[name], Notice):
+            if notice := decoding.try_decode(entries[name], Notice, codec=decoding.MSGPACK):
                 body = entries.get(DETAILS_KEY_PREFIX + key, b"") if notice.keeps_points else b""
-                details = _decode(body, NoticeDetails) or NoticeDetails()
-                yield Announcement(device, key, notice, details)
+                details = decoding.try_decode(body, NoticeDetails, codec=decoding.MSGPACK)
+                yield Announcement(device, key, notice, details or NoticeDetails())
 
 
 def _volume_hash(deployment: str, volume: str) -> int:
     return crc32(f"{deployment}/{volume}".encode())
-
-
-def _decode(body: bytes, shape: type[EntryT]) -> EntryT | None:
-    return decoding.try_decode(body, shape, codec=decoding.MSGPACK)

@@ -128,7 +128,8 @@ class PodmanVolumes:
         state = self._state()
         if is_fresh or self._listing is None or self._listed_for != state:
             self._listing = await run_in_thread(self._store.list_volumes)
-            self._listed_for, self._stored = state, self._listing.deployment_volumes()
+            self._stored = self._listing.deployment_volumes()
+            self._listed_for = state
         return self._listing
 
     async def store_folder(self) -> Path:

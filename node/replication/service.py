@@ -35,8 +35,9 @@ from node.runs import clock
 from node.settings import Settings
 
 HANDSHAKE_TIMEOUT = 15.0
-ADMISSION_TIMEOUT, ADMISSION_POLL_INTERVAL = 3.0, 0.05
-"""Seconds for which a sync waits at a receiver that is not ready, and between its attempts."""
+ADMISSION_TIMEOUT = 3.0
+"""Seconds for which a sync waits at a receiver that is not ready."""
+ADMISSION_POLL_INTERVAL = 0.05
 MAX_HANDSHAKES = 16
 IDLE_TIMEOUT = 30.0
 """Seconds after which the replication process exits on a device without any data role."""

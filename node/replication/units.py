@@ -44,11 +44,12 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
 def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec:
     """Look up the workloads of a unit that is known from a record or from a neighbour."""
     deployment = deployments.get(unit.deployment)
-    by_name = {each.name: each for each in deployment.workloads} if deployment else {}
+    if deployment is None:
+        return UnitSpec(unit=unit, workloads={}, settings=None)
+    by_name = {each.name: each for each in deployment.workloads}
     workloads = {s: by_name[workload_of(s)] for s in unit.slots if workload_of(s) in by_name}
     settings = None
-    for workload in workloads.values() if deployment else ():
-        assert deployment is not None  # noqa: S101 - for the type checker
+    for workload in workloads.values():
         settings = (
             settings or workload.replicate or data_moves.replication_settings(deployment, workload)
         )

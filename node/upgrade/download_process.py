@@ -48,8 +48,10 @@ def download(job: DownloadJob) -> None:
             with suppress(StoreError, InvalidPackError):
                 _store(path, packs.verify(parts, blob.digest, blob.size))
                 del missing[path]
+    if not missing:
+        return
     problems = []
-    for config in job.sources if missing else ():
+    for config in job.sources:
         is_uplink = isinstance(config, HubSourceConfig)
         bases = _intact_bases(job) if is_uplink else {}
         with closing(pack_sources.open_source(config)) as source:
@@ -60,8 +62,7 @@ def download(job: DownloadJob) -> None:
                 return
             except EdgeError as error:
                 problems.append(f"{source.name}: {error}")
-    if missing:
-        raise TemporaryError("; ".join(problems) or "this device knows no hub")
+    raise TemporaryError("; ".join(problems) or "this device knows no hub")
 
 
 def check(job: DownloadJob) -> None:

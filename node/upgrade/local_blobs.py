@@ -55,7 +55,9 @@ def remove_all_except(exchange: Exchange, kept: Iterable[Release | None]) -> Non
 
 def _slot_blobs(release: Release, partitions: Path) -> Iterator[tuple[str, StoredFile]]:
     """Yield the blobs in a slot that holds the release. Boot files are recognised by their size."""
-    for slot in "ab" if release.system != releases.PACKAGE_SYSTEM else "":
+    if release.system == releases.PACKAGE_SYSTEM:
+        return
+    for slot in "ab":
         with suppress(OSError, *decoding.DECODE_ERRORS):
             folder = BOOT_FOLDER / slot
             if msgspec.json.decode((folder / "release.json").read_bytes(), type=Release) != release:

@@ -25,8 +25,10 @@ from node.upgrade.messages import Request
 POLL_INTERVAL = 2.0
 RETRY_DELAY = 10.0
 """Seconds after a failed handover, so that the replicas settle."""
-UPDATER_TIMEOUT, SHUTDOWN_TIMEOUT = 30.0, 180.0
-"""Seconds for the updater to take the request, and for systemd to stop this daemon."""
+UPDATER_TIMEOUT = 30.0
+"""Seconds for the updater to take the request."""
+SHUTDOWN_TIMEOUT = 180.0
+"""Seconds for systemd to stop this daemon."""
 UPDATER_BUSY = "an upgrade is being written to the disk"
 
 

@@ -28,8 +28,10 @@ POLL_INTERVAL = 2.0
 WAITING_POLL_INTERVAL = 5.0
 RETRY_MIN, RETRY_MAX = 10.0, 600.0
 """Seconds before a failed step is tried again; the delay doubles."""
-UPDATER_START_TIMEOUT, UPDATER_TIMEOUT = 60.0, 1800.0
-"""Seconds for the updater to answer a request, and to write a release to a slow SD card."""
+UPDATER_START_TIMEOUT = 60.0
+"""Seconds for the updater to answer a request."""
+UPDATER_TIMEOUT = 1800.0
+"""Seconds for the updater to write a release to a slow SD card."""
 SETTLE_TIME = 30.0
 """Seconds after the daemon's start in which its health would be too low a baseline."""
 STAGED_STATES = frozenset({UpgradeState.READY, UpgradeState.WAITING})
@@ -293,7 +295,7 @@ class UpgradeService(OptionalService):
         services = (e for e in agent.replicas() if e.workload.run is None and not e.workload.hours)
         replicas = {(e.slot, e.version): (e.slot, e.version) in healthy for e in services}
         # An assigned replica that this release refuses or cannot read has not moved: it is down.
-        places = agent.ledger.assignment.replicas if agent.ledger.assignment else ()
+        places = agent.ledger.assigned_replicas
         known = {each.slot for each in agent.replicas()} | agent.site_decision.ownership.others
         replicas |= {(Slot(e.slot), e.version): False for e in places if e.slot not in known}
         # The updater of 0.3.0 knows only ``problem``, and any other would lack a baseline.

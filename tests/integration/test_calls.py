@@ -81,7 +81,12 @@ def ask(box, container):
                 runtime=None,
                 status=None,
                 traffic=None,
-                runs=None,
+                reconciler=None,
+                on_volumes_changed=lambda: None,
+                reboot=None,
+                copies=None,
+                has_copies=lambda: False,
+                failure_log=None,
                 host=SimpleNamespace(fleet="f"),
                 agent=SimpleNamespace(
                     assigned={}, replica={}.get, replicas=tuple, blue_replicas=tuple, revisions={}

@@ -143,7 +143,7 @@ class SimDaemon:
             report_due=self.report_due,
             status_due=self.status_due,
             accept_documents=lambda bundle: self.hub.receive_documents(bundle),  # noqa: PLW0108 - created later
-            load_data_rules=lambda _: self.services.wake("failover"),
+            load_data_rules=lambda: self.services.wake("failover"),
             view_listeners=[lambda: self.services.wake("neighbours")],
         )
 

@@ -17,8 +17,9 @@ FILE_MODE = 0o644
 FOLDER_MODE = 0o755
 CONTAINER_NAME_PREFIX = "tutti-"
 """The prefix of Tutti's container names. Cleanup removes only folders with this prefix."""
-LOADED_DIGEST_FILE, MAX_DIGEST_BYTES = "told", 64
-"""Name and maximum size of the file with the digest of the config a container has loaded."""
+LOADED_DIGEST_FILE = "told"
+"""The file with the digest of the config that a container has loaded."""
+MAX_DIGEST_BYTES = 64
 
 
 class ConfigFiles:

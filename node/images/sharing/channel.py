@@ -10,8 +10,9 @@ from msgspec import Meta, Struct
 
 from edge.blobs.packs import RECORD_MAX_BYTES
 
-DATA, QUEUED, REFUSED = b"d", b"q", b"r"
-"""The kinds of frames. `QUEUED` repeats while the server is sending a pack to another device."""
+DATA = b"d"  # the kinds of frames
+QUEUED = b"q"  # repeats while the server is sending a pack to another device
+REFUSED = b"r"
 FRAME_MAX_BYTES = RECORD_MAX_BYTES + 64
 
 

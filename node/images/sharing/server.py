@@ -109,8 +109,9 @@ def main() -> None:
             arguments = (connection, msgspec.msgpack.decode(message, type=Grant), turn)
             threads.append(threading.Thread(target=serve_connection, args=arguments))
             threads[-1].start()
-    for thread in threads if is_closing else ():
-        thread.join()
+    if is_closing:
+        for thread in threads:
+            thread.join()
     os._exit(0)
 
 

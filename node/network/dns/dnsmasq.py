@@ -40,7 +40,8 @@ DNSMASQ_COMMON_ARGS = (
 CONTAINER_DNS_PORTS = range(61_100, 65_000)
 """Above the kernel's ephemeral ports, so that no client socket takes one during a restart."""
 PORT_ATTEMPTS = 100
-START_TIMEOUT, START_POLL_INTERVAL = 30.0, 0.01  # seconds; long only on a starved device
+START_TIMEOUT = 30.0  # seconds; long only on a starved device
+START_POLL_INTERVAL = 0.01
 STOP_TIMEOUT = 1.0  # seconds
 DRAIN_PERIOD = 2.0
 """Seconds for which a replaced server keeps running, to answer the queries it has received."""

@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
-LOCK_TIMEOUT, POLL_INTERVAL = 10.0, 0.02
+LOCK_TIMEOUT = 10.0
 """Seconds. A pause lasts at most 2 s, but several workloads may be paused in turn."""
+POLL_INTERVAL = 0.02
 
 
 @asynccontextmanager

@@ -143,7 +143,9 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
     name = _new_helper_name()
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
-    for replica in () if owner and owner.st_uid else calls.replicas_using_volume(context, volume):
+    for replica in calls.replicas_using_volume(context, volume):
+        if owner and owner.st_uid:
+            break
         image = container_spec.image_id(replica, context.host.architecture)
         if repository := image_keys.required_repository(replica.workload, replica.workload.image):
             key = image_keys.make_key(repository, image)

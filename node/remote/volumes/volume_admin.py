@@ -26,7 +26,6 @@ async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
         if not call.may_access_volume(request.deployment, name):
             problem = f"cannot promote {request.title}: volume {name} needs host access"
             raise TrustError("out-of-scope", problem)
-    assert context.copies is not None  # noqa: S101 - the daemon provides it
     outcome = await context.copies().promote(request)
     await stream.send(outcome.encode())
 
@@ -38,7 +37,7 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     inventory = await helper_containers.list_podman_volumes(context)
     is_stored = inventory.podman_volume_name(request.deployment, request.volume) in inventory.podman
     may_be_copy = not is_stored and context.has_copies()
-    if may_be_copy and context.copies and await context.copies().delete_copy(request):
+    if may_be_copy and await context.copies().delete_copy(request):
         return
     if slots := mounting_replicas(context, request, inventory):
         raise ConfigError(f"cannot remove {request.title}: it is in use by {join_truncated(slots)}")

@@ -80,7 +80,6 @@ async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
     request = call.decode_body(BackUpVolumeRequest)
     context = call.context
     if request.source is not None:
-        assert context.copies is not None  # noqa: S101 - the daemon provides it
         async with context.copies().export(request, request.source) as exported:
             await copy_handler.send_archive(folder_tar.stream_folder(exported), stream)
         return
@@ -90,7 +89,6 @@ async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
         if await volume_admin.volume_users(context, request):
             raise ConfigError(f"cannot back up {request.title}: a replica has started meanwhile")
         return
-    assert context.copies is not None  # noqa: S101 - the daemon provides it
     async with context.copies().snapshot(path, users) as snapshot:
         await copy_handler.send_archive(folder_tar.stream_folder(snapshot), stream)
 

@@ -31,7 +31,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     request = call.decode_body(ListVolumesRequest)
     context = call.context
     await helper_containers.remove_stale_helper_containers(context)
-    store = context.copies() if context.copies and context.has_copies() else None
+    store = context.copies() if context.has_copies() else None
     points = await store.list_points() if store else ()
     inventory = await helper_containers.list_podman_volumes(context)
     copies = tuple(store.list_copies()) if store else ()
@@ -99,7 +99,7 @@ async def _measure(
         size = volume.size
         modified_at = 0.0
         with suppress(EdgeError, OSError):
-            if volume.is_copy and context.copies:
+            if volume.is_copy:
                 folder = await context.copies().copy_folder(volume.group, volume.volume)
                 size, modified_at = await _scan(folder, deadline)
             elif name in inventory.podman:

@@ -16,8 +16,11 @@ from edge import decoding
 from edge.errors import WireError
 from edge.units import MIB
 
-BLOCK_BYTES, CHUNK_BYTES, DIGEST_BYTES = 4096, MIB, 16
-"""Blocks are compared one by one. A chunk is the part of a file that is read at once."""
+BLOCK_BYTES = 4096
+"""Blocks are compared one by one."""
+CHUNK_BYTES = MIB
+"""The part of a file that is read at once."""
+DIGEST_BYTES = 16
 BATCH_MAX_BYTES = 4 * MIB
 SET_ID_BITS = 0o6000
 MAX_DEPTH = 200

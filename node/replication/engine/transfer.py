@@ -138,7 +138,8 @@ class Sender(Struct, kw_only=True):
         kind, body = _expect(channel, RESET + READY)
         if kind == RESET or self.state.index is None:
             self.state.clear()
-            self.state.index, self.state.listed_at = CopyIndex(self.folder), seconds_since_boot()
+            self.state.index = CopyIndex(self.folder)
+            self.state.listed_at = seconds_since_boot()
         count = 0
         while kind != READY:
             kind, body = _expect(channel, LISTING + READY)

@@ -80,8 +80,12 @@ class FakeDevice:
             podman="unix:///nowhere",
             status=dict,
             traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
-            runs=SimpleNamespace,  # used only by job calls
-            reconciler=lambda: SimpleNamespace(operator_restart=lambda *_, **__: nullcontext()),
+            on_volumes_changed=lambda: None,
+            reboot=None,
+            copies=None,
+            has_copies=lambda: False,
+            failure_log=self.agent.device.store.folder / "failure.log",
+            reconciler=SimpleNamespace(operator_restart=lambda *_, **__: nullcontext()),
         )
         return CallDispatcher(
             context=call_context, tasks=tasks, publish=self.publish, clock=lambda: self.now
