@@ -85,7 +85,10 @@ def find_obstacle(
         gate = revision_rules.check_revision_change(place, current, newest, gates, device.name)
     if gate and gate.code != "window":
         return gate
-    is_running = current is not None and current.version == place.version
+    # Compare the names too, or the hub could relabel a replica as one whose document is not here.
+    is_running = current is not None and current == replace(
+        place, term=current.term, ended=current.ended
+    )
     is_document_lost = is_running and rules.deployment_for_replica(place) is None
     is_kept = is_document_lost or candidate.source == "current"
     if not is_kept and (problem := limits.placement_problem(place, rules)):

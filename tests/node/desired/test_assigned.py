@@ -294,3 +294,12 @@ def test_a_job_may_be_taken_away_only_to_follow_its_service():
     assert set(together.places) == {job.slot, service.slot}
     alone = desired_state({job.slot: job}, assignment(), notes)
     assert (alone.places, alone.refused) == ({}, ())
+
+
+def test_hub_cannot_relabel_a_running_replica_as_one_of_another_deployment():
+    running = {"web/web.1": a.place("web/web.1")}
+    relabelled = replace(running["web/web.1"], deployment="other")
+    rules = signed_limits({**WEB, "other": a.deployment("other", 2)}, HERE)
+    for ahead in (False, True):
+        result = desired_state(running, replace(assignment(relabelled), ahead=ahead), rules)
+        assert (result.places, reasons(result)) == (running, ["out-of-limits"])
