@@ -199,8 +199,7 @@ class Agent:
 
     def hub_assigned_replica_ids(self) -> dict[Slot, int]:
         """Map each valid replica that the hub assigned to this device to its takeover counter."""
-        assignment = self.ledger.assignment
-        replicas = assignment.replicas if assignment else ()
+        replicas = self.ledger.assigned_replicas
         return {Slot(each.slot): each.term for each in replicas if each.slot in self._offered}
 
     def retry_after_store_error(self) -> bool:

@@ -191,6 +191,6 @@ def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceSta
         labels={**(approval.labels if approval else {}), **facts_labels(facts)},
         scheduling=node.scheduling if node else "active",
         is_ready=ledger.may_run(me),
-        planned={e.slot: e for e in (ledger.plan.slots if ledger.plan else ())},
+        planned={e.slot: e for e in ledger.plan_slots},
         is_revoked=ledger.is_revoked(me),
     )

@@ -49,7 +49,9 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
 
 def enrolled_site_devices(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
     """Return the devices in the site's failover plan that are enrolled and not revoked."""
-    enrolled = (each for each in (plan.members if plan else ()) if each.device in ledger.members)
+    if plan is None:
+        return ()
+    enrolled = (each for each in plan.members if each.device in ledger.members)
     return tuple(each for each in enrolled if not ledger.is_revoked(each.device))
 
 
@@ -82,8 +84,10 @@ def movable_replicas(
         if SLOT.fullmatch(slot) is None:
             continue
         deployment = _defining_revision(ledger, slot, revisions or {})
-        for workload in deployment.workloads if deployment else ():
-            if deployment and _can_fail_over(workload, slot):
+        if deployment is None:
+            continue
+        for workload in deployment.workloads:
+            if _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
                 result[Slot(slot)] = MovableReplica(
                     slot=Slot(slot),
@@ -125,9 +129,8 @@ def _group_members(deployment: Deployment) -> set[str]:
 
 def _scheduled_revisions(ledger: Ledger, deployment: str) -> dict[str, int]:
     """Return the revision of each replica that the hub has placed at the site or on this device."""
-    versions = {each.slot: each.version for each in (ledger.plan.slots if ledger.plan else ())}
-    assigned = ledger.assignment.replicas if ledger.assignment else ()
-    versions |= {each.slot: each.version for each in assigned}
+    versions = {each.slot: each.version for each in ledger.plan_slots}
+    versions |= {each.slot: each.version for each in ledger.assigned_replicas}
     return {slot: each for slot, each in versions.items() if deployment_of(slot) == deployment}
 
 
@@ -209,11 +212,11 @@ class SiteConfig(Struct, kw_only=True):
         site = ledger.site_of(ledger.me)
         self.roster = mesh_member_list(ledger, plan, site, self.port)
         self.nodes = devices_for_placement(ledger, plan)
-        slots = plan.slots if plan else ()
+        slots = ledger.plan_slots
         self.planned = {Slot(each.slot): (each.device, each.term) for each in slots}
         self.versions = {Slot(each.slot): each.version for each in slots}
         self.has_plan = plan is not None
-        named = (each.device for each in plan.members) if plan else ()
+        named = (each.device for each in ledger.plan_members)
         self.listed = frozenset(each for each in named if not ledger.is_revoked(each))
         self._known = {}
         self._asked = frozenset()

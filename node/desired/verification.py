@@ -95,7 +95,6 @@ class DocumentVerifier(Struct, kw_only=True):
         Replicas already in ``statuses`` are skipped. Without this, the operator would not
         learn why one device refuses a revision that all others accept.
         """
-        assignment = self.ledger.assignment
         reported = {each.slot for each in statuses}
         return tuple(
             ReplicaStatus(
@@ -107,7 +106,7 @@ class DocumentVerifier(Struct, kw_only=True):
                 state="failed",
                 reason=self.rejected_revisions[each.deployment, each.version],
             )
-            for each in (assignment.replicas if assignment else ())
+            for each in self.ledger.assigned_replicas
             if (each.deployment, each.version) in self.rejected_revisions
             and each.slot not in reported
         )

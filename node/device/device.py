@@ -64,6 +64,10 @@ class Device(Struct, frozen=True, kw_only=True):
         """
         return bool(self.name)
 
+    def earliest_time(self) -> float:
+        """Return the wall time, or the signed time floor if the clock is behind it or not set."""
+        return max(self.clock(), self.ledger.floor)
+
     def secret_versions(self) -> dict[str, int]:
         """Map the full name of each secret encrypted for this device to its version."""
         me = self.identity.device

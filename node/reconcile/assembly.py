@@ -52,7 +52,6 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     hub_proxy_url: Callable[[], str]
     """Returns the URL of the neighbour's hub proxy that is in use, or ""."""
 
-    @property
     def free_space(self) -> FreeSpace:
         return facts.free_space(self.image_folder())
 
@@ -71,7 +70,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         is_watched=lambda image: (
             image in retention.watched_references(agent.ledger.deployments.values())
         ),
-        free_space=lambda: deps.free_space,
+        free_space=deps.free_space,
         folder=settings.state,
         pulled=PulledImages(settings.state),
         emit_event=agent.emit_event,
@@ -82,7 +81,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     collector = _image_collector(deps, puller)
     storage = StorageLimiter(
         runtime=runtime,
-        free=lambda: deps.free_space.disk_free,
+        free=lambda: deps.free_space().disk_free,
         clock=deps.clock,
         on_excess=deps.wakeup.request_replan,
     )
@@ -104,11 +103,11 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
             pulled=collector.pulled,
             folder=settings.state,
             emit_event=agent.emit_event,
-            clock=lambda: max(agent.device.clock(), agent.ledger.floor),
+            clock=agent.device.earliest_time,
         ),
         storage=storage,
         host=deps.host,
-        free_space=lambda: deps.free_space,
+        free_space=deps.free_space,
         clock=deps.clock,
         wakeup=deps.wakeup,
         before_start=deps.before_start,

@@ -12,10 +12,7 @@ from msgspec.structs import replace
 
 from edge.errors import TemporaryError
 from edge.model import ReplicaStatus
-from node.containers.actions import (
-    ProvideSecrets,
-    Start,
-)
+from node.containers.actions import ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.desired import active_hours
@@ -111,8 +108,8 @@ class ReconcilerCore(Struct, kw_only=True):
 
         Containers whose revision is missing on disk are left out, so that nothing touches them.
         """
-        frozen = self.agent.replicas_missing_revision()
         agent = self.agent
+        frozen = agent.replicas_missing_revision()
         lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
         known = (each for each in snapshot.containers if each.slot not in frozen)
         managed = (each for each in known if (each.slot, each.version) not in lost)
@@ -240,8 +237,7 @@ class ReconcilerCore(Struct, kw_only=True):
             # An observation that began before a chain finished may be out of date.
             busy=self.in_flight.unsettled_replicas,
             jobs=self.runs.states,
-            # If the clock is not set, the time floor is a safe lower bound.
-            clock=max(self.agent.device.clock(), self.agent.ledger.floor),
+            clock=self.agent.device.earliest_time(),
         )
 
     def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:

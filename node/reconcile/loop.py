@@ -44,10 +44,7 @@ from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
 from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
-from node.reconcile import (
-    perform,
-    planner,
-)
+from node.reconcile import perform, planner
 from node.reconcile.core import PassResult, ReconcilerCore
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.planner import ActionChain, PlannerInput
@@ -85,7 +82,7 @@ class Reconciler(Struct, kw_only=True):
     wakeup: Wakeup
     before_start: PreStartHook
     """Awaited before each container start, e.g. to check an at-most-once replica's lease."""
-    before_stop: PreStopHook | None = None
+    before_stop: PreStopHook
     """Awaited before each graceful stop, to route traffic elsewhere."""
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     """The event that is set when listing Podman's containers fails."""
@@ -177,9 +174,8 @@ class Reconciler(Struct, kw_only=True):
         space = observed.free_space or self.free_space()
         present = self.core.snapshot.images
         candidate = self.image_collector.next_image_to_remove(replicas, used, space, now, present)
-        if (
-            candidate.image and not self.core.in_flight.busy
-        ):  # otherwise a finishing chain wakes the loop
+        # While a chain is running, its end wakes the loop.
+        if candidate.image and not self.core.in_flight.busy:
             self.core.in_flight.begin(f"{GC_KEY_PREFIX}{candidate.image}")
             group.create_task(self._remove(candidate))
         return candidate.wake_at if candidate.wake_at is not None else float("inf")
@@ -332,7 +328,7 @@ class Reconciler(Struct, kw_only=True):
         """Perform one container action, with its pre-start or pre-stop hook."""
         if isinstance(action, Start):
             await self._prepare_start(action)
-        if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
+        if isinstance(action, Stop) and not action.is_immediate:
             await self.before_stop(action.container)
         if isinstance(action, Remove) and action.recreated_as:
             await self._prepare_recreation(action)

@@ -95,7 +95,7 @@ class RolloutManager(Struct, kw_only=True):
         """Update `targets` and `removed`; return the assignment, for a bundle with takeovers."""
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
-            self.targets = assignment.replicas if assignment else ()
+            self.targets = self._ledger.assigned_replicas
             return assignment
         from node.rollout import offline
 
@@ -252,7 +252,7 @@ class RolloutManager(Struct, kw_only=True):
         if ledger.trust is None:
             return None
         owner = ledger.owner(f"deployment/{deployment}") or ""
-        now = max(self.device.clock(), ledger.floor)
+        now = self.device.earliest_time()
         readers = trust.readers(ledger.trust, owner, now)
         return sealed_text.encrypt_text(log, (each.seal for each in readers))
 

@@ -74,7 +74,7 @@ class CertificateRenewer(Struct, kw_only=True):
             valid = tls.validity(device.certificate.read_bytes())
         except (EdgeError, OSError):
             return True
-        now = max(device.clock(), device.ledger.floor)
+        now = device.earliest_time()
         lifetime = valid.not_after - valid.not_before
         return now >= valid.not_before + RENEW_AT_LIFETIME_FRACTION * lifetime
 
