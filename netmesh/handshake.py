@@ -15,11 +15,13 @@ from netmesh.wire import FLAG_ANSWERS_QUERIES, Hello, LivenessQuery, Ping
 
 RETRY_INTERVAL_MAX = 2.0  # seconds between handshakes with a missing member
 RETRY_INTERVAL_PER_PEER = 0.3  # seconds per missing member, if that is longer
-QUERY_FANOUT, QUERY_FANOUT_PERIOD = 3, 10.0
-"""Neighbours to ask about a member that is new or was confirmed alive, and for how many seconds.
+QUERY_FANOUT = 3
+"""Neighbours to ask about a member that is new or was confirmed alive.
 
-Their replies prevent a takeover, so they must survive packet loss. Later, one neighbour is asked.
+Their replies prevent a takeover, so they must survive packet loss.
 """
+QUERY_FANOUT_PERIOD = 10.0
+"""Seconds after which only one neighbour is asked."""
 
 
 class HandshakeSender(Struct, kw_only=True):

@@ -19,11 +19,10 @@ from node.network.peers import RemoteReplica
 TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
 """The listen address of the DNS servers, and of functions if there is no overlay network."""
-LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK = 20, 0x5475_0000
-"""Number of load balancing buckets, and the base of their packet marks.
-
-Connections to a service rotate through the buckets, which its replicas share.
-"""
+LB_BUCKET_COUNT = 20
+"""Connections to a service rotate through the load balancing buckets, which its replicas share."""
+LB_BUCKET_PACKET_MARK = 0x5475_0000
+"""The base of the buckets' packet marks."""
 TEST_CONNECTION_MARK = 0x5476_0000
 """The packet mark of connections made on a container's behalf."""
 TEST_CONNECTION_OCTET = 255
