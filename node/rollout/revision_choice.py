@@ -107,12 +107,14 @@ def assigned_candidate(
     """Return the candidate for a replica in the hub's assignment.
 
     The hub may not know yet that a revision has failed here, so that is no refusal. A revision that
-    was accepted before needs no open wave if the saved replica list was damaged.
+    was accepted before needs no open wave if the saved replica list was damaged. Neither
+    justifies a downgrade.
     """
     gates = rules.device.rollout_gates
     key = (place.slot, place.version)
     is_known = key in gates.failed_slots or (current is None and key in gates.admitted)
-    is_admitted = is_known and place.deployment in rules.deployments
+    is_downgrade = current is not None and current.version > place.version
+    is_admitted = is_known and not is_downgrade and place.deployment in rules.deployments
     return Candidate(place, "assignment", is_admitted=is_admitted)
 
 

@@ -303,3 +303,12 @@ def test_hub_cannot_relabel_a_running_replica_as_one_of_another_deployment():
     for ahead in (False, True):
         result = desired_state(running, replace(assignment(relabelled), ahead=ahead), rules)
         assert (result.places, reasons(result)) == (running, ["out-of-limits"])
+
+
+def test_hub_cannot_downgrade_a_replica_to_a_revision_that_once_failed_here():
+    running = {"web/web.1": a.place("web/web.1", version=2)}
+    gates = RolloutGates(failed_slots=frozenset({("web/web.1", 1)}))
+    newest = {"web": replace(WEB2["web"], fallback=1)}
+    rules = signed_limits(newest, replace(HERE, rollout_gates=gates), {("web", 1): WEB["web"]})
+    result = desired_state(running, assignment(a.place("web/web.1")), rules)
+    assert (result.places, reasons(result)) == (running, ["out-of-limits"])
