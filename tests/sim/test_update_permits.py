@@ -77,7 +77,7 @@ class SiteUpdate:
             kernel.after(ends, node.boot)
 
     def update(self, revision: int, *, gone: str = "") -> None:
-        """Run until each replica is healthy with the revision, or has been rolled back."""
+        """Run until each replica is healthy with the revision, or its device has rolled back."""
         kernel = self.simulation.kernel
         spread = self.rng.choice((0.0, 0.5, 5.0))
         for node in self.nodes.values():
@@ -92,10 +92,14 @@ class SiteUpdate:
             healthy = {e.slot for agent in agents for e in agent.observed.statuses if e.healthy}
             self.simulation.run_for(POLL_INTERVAL)
             for agent in agents:
+                has_failed = any(
+                    agent.rollouts.bake.has_failed(e, revision) for e in agent.assigned
+                )
                 for slot, place in agent.assigned.items():
                     if place.version == revision:
                         switched.setdefault(slot, slot in healthy)
-                    if slot in switched and agent.observed.healthy_revision(slot) == place.version:
+                    is_healthy = agent.observed.healthy_revision(slot) == place.version
+                    if is_healthy and (slot in switched or has_failed):
                         pending.discard(slot)
             self.most_down = max(self.most_down, sum(switched.get(e, False) for e in pending))
 
@@ -123,6 +127,7 @@ def test_budget_is_used_but_not_exceeded():
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", range(14))
 def test_limit_holds_under_loss_delay_partitions_and_power_cuts(seed):
     """Unreachable devices count as down, so the limit holds for the whole site."""
@@ -136,6 +141,7 @@ def test_limit_holds_under_loss_delay_partitions_and_power_cuts(seed):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", range(5))
 def test_no_device_blocks_the_others_forever(seed):
     """One device is off for good; on another the new revision is never healthy."""
