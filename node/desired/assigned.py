@@ -125,12 +125,26 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
     is_updated = any(rules.deployment_for_replica(each) is newest for each in offered.values())
+    is_updated = is_updated and not _runs_beside_update(place, newest, rules)
     is_taken_over = limits.is_taken_over(place, rules, is_updated=is_updated)
     is_old = newest.version > place.version and not is_taken_over
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
     return is_old or is_moved or is_surplus or _rollback_removes(place, newest, rules)
+
+
+def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
+    """Return whether a replica with data of its own still waits for the hub to accept its takeover.
+
+    The hub accepts each takeover only when its data is ready, so a newer sibling may come first.
+    """
+    planned = rules.device.planned.get(place.slot)
+    workload = rules.workload(place)
+    if not (planned and workload and workload.replicate) or planned.term >= place.term:
+        return False
+    own = volumes.named_volumes(workload)
+    return all(own.isdisjoint(volumes.named_volumes(each)) for each in newest.workloads)
 
 
 def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
