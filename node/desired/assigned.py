@@ -148,7 +148,7 @@ def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: Placemen
 
 
 def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a revision has removed a replica that came by failover.
+    """Return whether the newest revision rules out a replica that came here by failover.
 
     If the hub never learned of the takeover, this device may get no assignment that omits it.
     """
@@ -158,7 +158,7 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
         return False
     planned = rules.device.planned
     is_in_rollout = place.version == newest.fallback and (place.slot in planned or not planned)
-    return limits.workload_of_replica(place, newest) is None and not is_in_rollout
+    return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
 
 
 def _has_lost_service(

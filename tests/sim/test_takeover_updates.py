@@ -25,10 +25,12 @@ ONE_WAVE = Rollout(strategy="rolling", waves=(Wave(share=10_000),))
 class Site:
     """Three devices without an uplink; `taker` runs the replica of `first`, which is off."""
 
-    def __init__(self, workload=WEB) -> None:
+    def __init__(self, workload=WEB, *, has_assignments: bool = True) -> None:
         quiet = replace(generators.healthy_scenario(1), busy=(), link_quality=network.GOOD_LAN)
         everywhere = generators.fake_workload("log", "none", every="*")  # all get an assignment
         deployments = {"web": (workload,), "log": (everywhere,)}
+        if not has_assignments:
+            del deployments["log"]
         self.world = Simulation(replace(quiet, sites={"a": 3}, deployments=deployments))
         self.nodes = self.world.nodes
         self.uplinks = network.links_between_groups(self.nodes, [network.HUB, network.BROKER])
@@ -136,6 +138,15 @@ def test_revision_that_arrives_before_the_hub_knows_of_the_takeover_stops_nothin
     site.nodes[site.first].boot()
     site.run(20)
     site.assert_fails_over()
+
+
+@pytest.mark.parametrize("change", [{"replicas": 0}, {"require": {"role": "other"}}])
+def test_revision_stops_a_takeover_on_a_device_that_never_had_an_assignment(change: dict) -> None:
+    site = Site(has_assignments=False)
+    site.deliver(site.taker, site.deploy(workloads=(msgspec.structs.replace(WEB, **change),)))
+    site.world.network.restore_links(site.uplinks)
+    site.run(20)
+    assert site.running() == []
 
 
 def test_replica_that_no_longer_fails_over_stops_on_the_device_that_took_it_over() -> None:
