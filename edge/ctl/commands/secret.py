@@ -1,6 +1,7 @@
 """`edgectl secret`: encrypts secrets locally, for only the devices that need them."""
 
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +33,7 @@ from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import Rotation
 from edge.documents import Deployment
-from edge.errors import StoreError
+from edge.errors import RequestError, StoreError, TrustError
 from edge.registry import access
 from edge.text_utils import join_truncated
 
@@ -95,10 +96,37 @@ def set_secret(  # noqa: PLR0913 - one for each option
             for line in rotation_status.describe_effects(deployment, users):
                 terminal.print_message(line)
         _require_delivered(result)
-        if deployment and users and (wait or timeout is not None):
+        wait = wait or timeout is not None
+        if deployment is not None:
+            _check_older_users(fleet, deployment, short, is_waiting=wait)
+        if deployment and users and wait:
             _wait_for_rotation(fleet, deployment, {each.workload for each in users}, timeout)
         elif users:
             terminal.print_message(f"to wait for the result, run `edgectl rollout watch {owner}`")
+
+
+def _check_older_users(fleet: Fleet, newest: Deployment, name: str, *, is_waiting: bool) -> None:
+    """Report replicas that use a secret only in the rollback target, which rotations leave out.
+
+    The hub could claim that any device still runs that revision, so it decides on no recipients.
+    """
+    replicas = fleet.snapshot.replicas(newest.name)
+    rotated = rotation_status.replicas_using(newest, name, replicas)
+    others = [row for row in replicas if 0 < row.wanted < newest.version and row not in rotated]
+    if not others:
+        return
+    older = newest
+    with suppress(RequestError, TrustError):  # `doctor` reports a revision that cannot be loaded
+        older = current_revision.fetch_running(fleet, newest, others)[-1]
+    if users := rotation_status.replicas_using(older, name, others):
+        slots = join_truncated([row.slot for row in users])
+        problem = (
+            f"the secret is set, but {slots} of revision {older.version} may keep the old value"
+        )
+        advice = f"finish the rollout, or run `edgectl rollout undo {newest.name}`"
+        if is_waiting:
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
+        terminal.print_message(f"warning: {problem}; {advice}")
 
 
 def _unverified_deployments(fleet: Fleet) -> list[str]:

@@ -29,6 +29,21 @@ def is_valid(table: Table) -> bool:
     return True
 
 
+def matches_manifest(table: Table, revision: Deployment) -> bool:
+    """Return whether a revision has a manifest's workloads, builds and replica counts."""
+    workloads = table["workload"]
+    if {k: v["env"] for k, v in workloads.items()} != {e.name: e.env for e in revision.workloads}:
+        return False
+    for each in revision.workloads:
+        count = each.every or each.replicas
+        default = count if each.needs else 1  # it may inherit the count of a job
+        if count != workloads[each.name].get(
+            "every", workloads[each.name].get("replicas", default)
+        ):
+            return False
+    return True
+
+
 def features(deployment: Deployment) -> Iterator[str]:
     """Yield the features that a revision uses."""
     for each in deployment.workloads:

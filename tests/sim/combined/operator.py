@@ -1,6 +1,7 @@
 """An operator who runs random commands, often before the previous one has finished."""
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 
 from edge.ctl.output import toml
@@ -10,7 +11,7 @@ from tests.sim.combined import effects
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, content
-from tests.sim.combined.manifests import ROLES, SECRET, ManifestGenerator, Table
+from tests.sim.combined.manifests import ROLES, SECRET, ManifestGenerator, Table, matches_manifest
 
 EffectCheck = Callable[[Process], Iterable[str]]
 TIMEOUT = "--timeout 60s"
@@ -135,12 +136,7 @@ class RandomOperator:
         needs_secret = any("secrets" in each for each in workloads.values())
         if needs_secret and not self._facts.secrets[name] and self._rng.random() < 0.9:
             self._set_secret(name, feature="")
-        wanted = {k: (v["env"], v.get("every", v.get("replicas", 1))) for k, v in workloads.items()}
-
-        def is_requested(revision: Deployment) -> bool:
-            return wanted == {e.name: (e.env, e.every or e.replicas) for e in revision.workloads}
-
-        self._revise(feature, f"deploy {name}.toml", name, is_requested)
+        self._revise(feature, f"deploy {name}.toml", name, partial(matches_manifest, table))
 
     def _undo(self, name: str) -> None:
         earlier = [each for each in self._facts.revisions.values() if each.name == name]
