@@ -30,6 +30,7 @@ from node.images.source_config import BundleSourceConfig, NeighbourSourceConfig
 from node.uplink.hub_proxy import HubProxy
 from tests.node.desired.test_agent import agent, folder
 from tests.support import builders as a
+from tests.support.labs import wait
 
 __all__ = ["folder"]
 CONFIG = NeighbourSourceConfig(name="n1", host="127.0.0.1", port=0, token=bytes(16), key=bytes(32))
@@ -86,16 +87,14 @@ async def serving(book: OfferBook, folder: Path) -> AsyncIterator[Callable[..., 
         config = replace(CONFIG, port=port, token=offer.token, key=offer.key)
         return NeighbourClient(replace(config, **changes))
 
-    proxy = asyncio.create_task(
-        HubProxy(
-            agent=agent(folder), port=port, accept_non_tls=lambda _, *rest: accept(*rest)
-        ).run()
-    )
+    proxy = HubProxy(agent=agent(folder), port=port, accept_non_tls=lambda _, *rest: accept(*rest))
+    task = asyncio.create_task(proxy.run())
     try:
-        await asyncio.to_thread(wait_until_listening, port)
+        # No probe by TCP: on a free ephemeral port, it can connect to itself.
+        await asyncio.to_thread(wait, lambda: proxy.is_listening, "the proxy to listen")
         yield connect
     finally:
-        proxy.cancel()
+        task.cancel()
         server.disconnect()  # the server exits with the daemon
         if server.process:
             await asyncio.to_thread(server.process.wait)
@@ -149,13 +148,6 @@ async def test_recipient_of_a_bundle_copies_an_image_that_is_not_stored(box, ima
         client = connect(image.image_id)
         assert await asyncio.to_thread(client.fetch_index, image.image_id) == index
         assert await asyncio.to_thread(copy_layer, client, image) == image.tar
-
-
-def wait_until_listening(port: int) -> None:
-    while True:
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port + 1)) == 0:
-                return
 
 
 @contextmanager
