@@ -68,6 +68,12 @@ quick *ARGS:
 unit *ARGS:
     pytest -n 2 --dist loadfile --slowest-files 10 -m "not long" {{ not_unit }} {{ ARGS }}
 
+# One shard of the unit tests of `test`. The labs can keep it waiting for the CPU.
+[private]
+_unit +ARGS:
+    pytest --hypothesis-profile=repeatable --timeout=180 --tmp-in-memory --slowest-files 5 \
+        -o verbosity_test_cases=-1 -m "not long" {{ not_unit }} {{ ARGS }}
+
 # Run all unit tests, including those marked `long`
 unit-long *ARGS:
     pytest -n 2 --dist loadfile --slowest-files 10 --hypothesis-profile=here {{ not_unit }} {{ ARGS }}

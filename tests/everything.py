@@ -19,23 +19,33 @@ from tempfile import NamedTemporaryFile
 
 from tests import night
 
-UNIT = "unit --hypothesis-profile=repeatable --timeout=180 --tmp-in-memory"
-"""The timeout is raised because the labs can keep this step waiting for the CPU."""
+UNIT_SHARDS = ("tests/edge", "tests/sim", "tests/hub", "tests/node", "tests/adversary")
+"""Each folder gets one pytest process. With xdist, every worker would collect all tests."""
 FOREGROUND = ("integration",)
-BACKGROUND = ("_format", "lint", "arch", "docs", "types", "_sim", UNIT)
+BACKGROUND = (
+    "_format",
+    "lint",
+    "arch",
+    "types",
+    *(f"_unit {folder}" for folder in UNIT_SHARDS),
+    "_unit tests " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
+    "_sim",
+    "docs",
+)
 """These run at low priority, on the CPU time that the labs leave while they wait.
 
-The unit tests come last, because only they can use both cores once the labs have finished.
+Short steps come last, so that both cores are busy until the end.
 """
+BACKGROUND_WORKERS = 2
 LOW_PRIORITY = ("nice", "-n", "5")
-RETRIED_RECIPES = ("unit", "integration")
+RETRIED_RECIPES = ("_unit", "integration")
 RETRIED_FILES_MAX = 3
 """If more files fail, the cause is not a race."""
 PROGRESS_INTERVAL = 20.0
 TAIL_LINES = 15
 """Lines to repeat from a failed step that printed no pytest summary."""
 FAILURE = re.compile(r"^(?:FAILED|ERROR) (tests/[^\s:]+).*", re.MULTILINE)
-TEST_COUNT = re.compile(r"\[(\d+) items?\]")
+TEST_COUNT = re.compile(r"(\d+) (?:items?\]?|selected)$", re.MULTILINE)
 TEST_RESULTS = re.compile(r"^([.sxXFE]+) *(?:\[ *\d+%\])?$", re.MULTILINE)
 VERBOSE_RESULT = re.compile(r"^\[gw\d+\] \[ *\d+%\] ([A-Z])", re.MULTILINE)
 
@@ -93,13 +103,9 @@ def run(step: str, arguments: Sequence[str]) -> Result:
     return result
 
 
-def run_in_order(steps: Sequence[str], prefix: Sequence[str] = ()) -> list[Result]:
-    return [run(step, (*prefix, *command(step))) for step in steps]
-
-
 def progress(step: str, output: str) -> str:
     """Describe how far a step is, from pytest's output so far."""
-    name = step.split(maxsplit=1)[0].lstrip("_")
+    name = " ".join(step.split()[: 2 if step in BACKGROUND else 1]).lstrip("_")
     total = TEST_COUNT.search(output)
     if total is None:
         return name
@@ -111,15 +117,17 @@ def progress(step: str, output: str) -> str:
 def run_in_parallel(foreground: Sequence[str], background: Sequence[str] = ()) -> list[Result]:
     """Run two lists of steps side by side, and print their progress."""
     started_at = time.monotonic()
-    with ThreadPoolExecutor() as pool:
-        lists = (
-            pool.submit(run_in_order, background, LOW_PRIORITY),
-            pool.submit(run_in_order, foreground),
-        )
-        while wait(lists, PROGRESS_INTERVAL).not_done:
-            minutes, seconds = divmod(int(time.monotonic() - started_at), 60)
-            emit(f"[{minutes}:{seconds:02}] {', '.join(_progress_of_running_steps())}")
-    return [result for each in lists for result in each.result()]
+    with ThreadPoolExecutor(1) as serial, ThreadPoolExecutor(BACKGROUND_WORKERS) as pool:
+        futures = [pool.submit(run, step, (*LOW_PRIORITY, *command(step))) for step in background]
+        futures += [serial.submit(run, step, command(step)) for step in foreground]
+        try:
+            while wait(futures, PROGRESS_INTERVAL).not_done:
+                minutes, seconds = divmod(int(time.monotonic() - started_at), 60)
+                emit(f"[{minutes}:{seconds:02}] {', '.join(_progress_of_running_steps())}")
+        finally:
+            for future in futures:  # after Ctrl-C, start no further step
+                future.cancel()
+    return [future.result() for future in futures]
 
 
 def _progress_of_running_steps() -> Iterator[str]:
@@ -136,9 +144,10 @@ def retry_step(result: Result) -> str:
     Whole files, because the tests of a lab build on each other.
     """
     files = sorted(set(FAILURE.findall(result.output)))
-    is_retried = result.code and result.step.split()[0] in RETRIED_RECIPES
+    recipe = result.step.split()[0]
+    is_retried = result.code and recipe in RETRIED_RECIPES
     if is_retried and 0 < len(files) <= RETRIED_FILES_MAX:
-        return f"{result.step} {shlex.join(files)}"
+        return f"{recipe} {shlex.join(files)}"
     return ""
 
 

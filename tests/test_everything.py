@@ -48,6 +48,15 @@ def test_progress_counts_finished_and_failed_tests():
     verbose = "2 workers [9 items]\n[gw1] [ 11%] PASSED tests/a.py\n[gw1] [ 22%] ERROR tests/b.py"
     assert everything.progress("stock", verbose) == "stock 2/9 (1 failed)"
     assert everything.progress("_sim", "") == "sim"
+    shard = "collected 12 items / 3 deselected / 9 selected\n\n..."
+    assert everything.progress("_unit tests/hub", shard) == "unit tests/hub 3/9"
+
+
+def test_every_step_runs_exactly_once(monkeypatch):
+    monkeypatch.setattr(everything, "command", lambda _: ("true",))
+    results = everything.run_in_parallel(everything.FOREGROUND, everything.BACKGROUND)
+    steps = sorted(result.step for result in results)
+    assert steps == sorted((*everything.FOREGROUND, *everything.BACKGROUND))
 
 
 def test_only_a_few_failed_test_files_are_retried():
@@ -62,6 +71,7 @@ def test_only_a_few_failed_test_files_are_retried():
     assert not retried("integration", 1, *failed)
     assert not retried("integration", 1, "error: no Podman")
     assert not retried("integration", 0)
+    assert retried("_unit tests/hub", 1, "ERROR tests/hub/a.py") == "_unit tests/hub/a.py"
     assert not retried("arch", 1, failed[0])
 
 
