@@ -43,7 +43,7 @@ hypothesis.settings.load_profile("repeatable" if "CI" in os.environ else "here")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tmp-in-memory", action="store_true", help="Avoid waiting for the disk.")
-    parser.addoption("--share-labs", action="store_true", help="Let test files share their labs.")
+    parser.addoption("--share-labs", action="store_true", help="Share labs, and fork hubs.")
 
 
 def pytest_configure(config: pytest.Config) -> None:

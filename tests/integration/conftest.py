@@ -9,6 +9,7 @@ import pytest
 from xdist.scheduler import LoadFileScheduling
 
 from edge.model import Image
+from tests.support import hubs
 from tests.support.lab_pool import GROUPS, LabPool, group_of
 from tests.support.podman_box import PodmanBox, podman_box
 from tests.support.podman_device import SERVE, Device, device_on, signed, words
@@ -25,6 +26,11 @@ class LabScheduling(LoadFileScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         return group_of(Path(nodeid.partition("::")[0]).stem)[0]
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Fork hubs in the short suite only. Labs and the long suite cover the cold start."""
+    hubs.Site.is_forked = config.getoption("share_labs")
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LabScheduling | None:

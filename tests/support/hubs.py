@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 from edge.ctl.lab.lab_fleet import HUB_PROGRAM, PROGRAMS_ENV_VAR
 from tests.support import programs
@@ -25,10 +25,13 @@ POLL_INTERVAL = 0.02
 class Site:
     """A hub, and the home of the operator who uses it."""
 
+    is_forked: ClassVar[bool] = False
+    """Whether hubs are forked from `programs.SERVER`, which saves their imports."""
+
     folder: Path
     port: int
     broker_port: int
-    process: subprocess.Popen[bytes] | None = None
+    process: subprocess.Popen[bytes] | programs.ForkedProgram | None = None
     extra: dict[str, str] = field(default_factory=dict)
     """Extra environment variables for edgectl."""
     host: str = "127.0.0.1"
@@ -85,13 +88,7 @@ class Site:
 
     def start(self, *inside: str) -> None:
         """Run the hub, by the command ``inside`` if any; wait until it answers."""
-        words = ("run", "--state", str(self.state))
-        packaged = os.environ.get(PROGRAMS_ENV_VAR)  # set by benchmarks
-        command = [f"{packaged}/{HUB_PROGRAM}"] if packaged else [sys.executable, "-m", "hub.cli"]
-        with (self.folder / "hub.log").open("ab") as log:
-            self.process = subprocess.Popen(
-                [*inside, *command, *words], cwd=ROOT, stdout=log, stderr=log
-            )
+        self.process = self._spawn(inside)
         deadline = time.monotonic() + PATIENCE
         while True:
             assert self.process.poll() is None, (self.folder / "hub.log").read_text()
@@ -102,6 +99,19 @@ class Site:
                 time.sleep(POLL_INTERVAL)
             else:
                 return
+
+    def _spawn(self, inside: tuple[str, ...]) -> subprocess.Popen[bytes] | programs.ForkedProgram:
+        words = ("run", "--state", str(self.state))
+        log_path = self.folder / "hub.log"
+        if self.is_forked and not inside:
+            streams = (Path(os.devnull), log_path, log_path)
+            return programs.ForkedProgram(
+                (programs.HUB, *words), environment=os.environ, folder=ROOT, streams=streams
+            )
+        packaged = os.environ.get(PROGRAMS_ENV_VAR)  # set by benchmarks
+        command = [f"{packaged}/{HUB_PROGRAM}"] if packaged else [sys.executable, "-m", "hub.cli"]
+        with log_path.open("ab") as log:
+            return subprocess.Popen([*inside, *command, *words], cwd=ROOT, stdout=log, stderr=log)
 
     def stop(self) -> None:
         """Stop the hub if it is running."""

@@ -6,25 +6,74 @@ one. Other tests cover cold starts and their duration.
 """
 
 import ctypes
+import gc
 import importlib
 import multiprocessing
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from edge.ctl.main import COMMANDS
+from edge.ctl.startup import GC_THRESHOLD
 
-EDGECTL, HUB = "edge.ctl.main", "hub.cli"
-COMMANDS_OF_EDGECTL = {f"edge.ctl.commands.{at.partition(':')[0]}" for at, _ in COMMANDS.values()}
-LATE = ("alembic.context", "hub.daemon", *sorted(COMMANDS_OF_EDGECTL))
-"""Modules that the programs import lazily."""
-STREAMS = (("stdin", os.O_RDONLY, "r"), ("stdout", os.O_WRONLY, "w"), ("stderr", os.O_WRONLY, "w"))
+ROOT = Path(__file__).parents[2]
+EDGECTL = "edge.ctl.main"
+HUB = "hub.cli"
+EDGECTL_MODULES = sorted(
+    ".".join(path.relative_to(ROOT).with_suffix("").parts)
+    for path in ROOT.glob("edge/ctl/**/[!_]*.py")
+)
+LAZY_IMPORTS = (
+    "alembic.command",
+    "alembic.config",
+    "encodings.idna",
+    "hub.daemon",
+    "sqlalchemy.dialects.sqlite",
+    "zeroconf.asyncio",
+)
+STREAM_MODES = {"stdin": "r", "stdout": "a", "stderr": "a"}
 CLONE_NEWNS = 0x20000  # linux/sched.h
 SERVER = multiprocessing.get_context("forkserver")
-SERVER.set_forkserver_preload([__name__, EDGECTL, HUB, *LATE])
+SERVER.set_forkserver_preload([__name__, HUB, *EDGECTL_MODULES, *LAZY_IMPORTS])
+
+
+class ForkedProgram:
+    """A running program, with the methods of `subprocess.Popen` that tests use."""
+
+    def __init__(
+        self,
+        command: tuple[str, ...],
+        *,
+        environment: Mapping[str, str],
+        folder: Path,
+        streams: Sequence[Path],
+        mounts: Path | None = None,
+    ) -> None:
+        """``command`` starts with a module. ``streams`` are stdin, stdout and stderr."""
+        self.args = command
+        self._process = SERVER.Process(
+            target=_run_in_child, args=(command, folder, streams, dict(environment), mounts)
+        )
+        self._process.start()
+        self.pid = self._process.pid
+
+    def poll(self) -> int | None:
+        return self._process.exitcode
+
+    def wait(self, timeout: float | None = None) -> int:
+        self._process.join(timeout)
+        if (code := self.poll()) is None:
+            raise subprocess.TimeoutExpired(self.args, timeout)
+        return code
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self._process.kill()
 
 
 def run(
@@ -42,36 +91,35 @@ def run(
     ``mounts`` is a mount namespace to run it in.
     """
     with TemporaryDirectory() as name:
-        streams = Path(name)
-        (streams / "stdin").write_bytes(given)
-        for each in ("stdout", "stderr"):
-            (streams / each).touch()
-        place = (str(folder), name, dict(environment))
-        running = SERVER.Process(
-            target=_run_in_child, args=(program, words, *place), kwargs={"mounts": mounts}
+        streams = [Path(name, each) for each in STREAM_MODES]
+        for path, content in zip(streams, (given, b"", b""), strict=True):
+            path.write_bytes(content)
+        process = ForkedProgram(
+            (program, *words),
+            environment=environment,
+            folder=folder,
+            streams=streams,
+            mounts=mounts,
         )
-        running.start()
-        running.join(within)
-        code = running.exitcode
-        if code is None:
-            running.kill()
-            running.join()
-        running.close()
-        outputs = [(streams / each).read_text() for each in ("stdout", "stderr")]
-        if code is None:
-            raise subprocess.TimeoutExpired(words, within or 0.0, *outputs)
-        return subprocess.CompletedProcess(words, code, *outputs)
+        try:
+            code = process.wait(within)
+        except subprocess.TimeoutExpired as error:
+            process.kill()
+            process.wait()
+            error.stdout, error.stderr = map(Path.read_text, streams[1:])
+            raise
+        return subprocess.CompletedProcess(words, code, *map(Path.read_text, streams[1:]))
 
 
 def _run_in_child(
-    program: str,
-    words: tuple[str, ...],
-    folder: str,
-    streams: str,
+    command: tuple[str, ...],
+    folder: Path,
+    streams: Sequence[Path],
     environment: Mapping[str, str],
-    *,
     mounts: Path | None,
 ) -> None:
+    gc.freeze()  # a collection would copy every page of the server
+    gc.set_threshold(GC_THRESHOLD)
     os.setsid()
     if mounts is not None:
         with mounts.open("rb") as namespace:
@@ -80,8 +128,9 @@ def _run_in_child(
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environment)
-    for number, (name, flags, mode) in enumerate(STREAMS):
-        os.dup2(os.open(Path(streams) / name, flags), number)
-        setattr(sys, name, os.fdopen(number, mode, closefd=False))
-    sys.argv = [program, *words]
-    importlib.import_module(program).main()
+    for number, (name, mode) in enumerate(STREAM_MODES.items()):
+        with streams[number].open(mode) as file:
+            os.dup2(file.fileno(), number)
+        setattr(sys, name, os.fdopen(number, mode, buffering=1, closefd=False))
+    sys.argv = list(command)
+    importlib.import_module(command[0]).main()

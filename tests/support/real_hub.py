@@ -9,8 +9,6 @@ import http.client
 import json
 import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -26,7 +24,7 @@ from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Connected, MqttMessage
 from edge.names import FleetName, NodeName
 from hub.broker import mosquitto_config
-from tests.support import builders, hubs
+from tests.support import builders, hubs, programs
 from tests.support.builders import DAY, OPERATOR, Device, signed
 from tests.support.hubs import ROOT
 
@@ -246,11 +244,8 @@ def nodes(hub: RealHub) -> dict[str, str]:
 
 def run(hub: RealHub, *words: str) -> tuple[int, str]:
     """Run an edge-hub command on the hub's state; return its exit code and stderr."""
-    done = subprocess.run(
-        [sys.executable, "-m", "hub.cli", *words, "--state", str(hub.state)],
-        cwd=ROOT,
-        capture_output=True,
-        timeout=PATIENCE,
-        check=False,
+    arguments = (*words, "--state", str(hub.state))
+    done = programs.run(
+        programs.HUB, arguments, environment=os.environ, folder=ROOT, within=PATIENCE
     )
-    return done.returncode, done.stderr.decode()
+    return done.returncode, done.stderr
