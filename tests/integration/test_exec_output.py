@@ -17,7 +17,7 @@ TERMINAL = TerminalSize(columns=80, rows=24)
 
 @pytest.mark.parametrize(
     ("size", "seconds", "terminal"),
-    [(10, 3, None), (800_000, 7, None), (200_000, 4, TERMINAL)],
+    [pytest.param(10, 3, None, marks=pytest.mark.long), (800_000, 7, None), (200_000, 4, TERMINAL)],
     ids=["short", "fills-all-buffers", "terminal"],
 )
 async def test_exit_code_survives_a_slow_reader(device, web, size, seconds, terminal):
@@ -37,7 +37,7 @@ async def test_exit_code_survives_a_slow_reader(device, web, size, seconds, term
     assert (len(received), code) == (size, 7)
 
 
-@pytest.mark.parametrize("size", [3, 150_000, 600_000])
+@pytest.mark.parametrize("size", [3, 150_000, pytest.param(600_000, marks=pytest.mark.long)])
 async def test_unread_input_never_hides_lost_output(device, web, size):
     """Podman can drop the end of the output when a command exits with input pending."""
     container = await device.running(replica(web, command=SLEEP))

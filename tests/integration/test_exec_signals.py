@@ -21,8 +21,8 @@ async def start(device, container, script):
     ("script", "kill"),
     [
         ("sleep 600; true", False),
-        ("sleep 600 & yes", False),
-        (f"{IGNORES_HANGUP}; true", True),
+        pytest.param("sleep 600 & yes", False, marks=pytest.mark.long),
+        pytest.param(f"{IGNORES_HANGUP}; true", True, marks=pytest.mark.long),
         (f"{IGNORES_HANGUP} & yes", True),
     ],
 )

@@ -128,7 +128,9 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
     assert set(log.decode().splitlines()) == {"line 49", "line 50", "boom"}
 
 
-@pytest.mark.parametrize("script", ["sleep 600; true", "sleep 600 & yes"])
+@pytest.mark.parametrize(
+    "script", ["sleep 600; true", pytest.param("sleep 600 & yes", marks=pytest.mark.long)]
+)
 async def test_exec_is_killed_with_its_children_after_its_timeout(device, web, script):
     container = await device.running(replica(web, command=SLEEP))
     for within in (0.01, 1):  # before and after Podman has started the command
@@ -138,6 +140,7 @@ async def test_exec_is_killed_with_its_children_after_its_timeout(device, web, s
         await until_command_is(device, container, running=False)
 
 
+@pytest.mark.long
 async def test_exec_is_killed_if_its_caller_is_cancelled_as_the_podman_service_dies(device, web):
     container = await device.running(replica(web, command=SLEEP))
     caller = asyncio.create_task(device.runtime.execute(container.id, ["sleep", "600"], within=120))
@@ -184,6 +187,7 @@ async def test_hung_exec_fails_and_is_killed_if_the_podman_service_dies(device, 
     assert await device.runtime.execute(container.id, ["true"], within=120) == 0
 
 
+@pytest.mark.long
 async def test_exec_fails_and_is_killed_if_the_podman_service_dies_at_its_start(device, web):
     container = await device.running(replica(web, command=SLEEP))
     with device.box.service_killed_during("exec"), pytest.raises(Unreachable):
@@ -192,7 +196,10 @@ async def test_exec_fails_and_is_killed_if_the_podman_service_dies_at_its_start(
     assert await device.runtime.execute(container.id, ["true"], within=120) == 0
 
 
-@pytest.mark.parametrize("rest", ["true", "while sleep 0.1; do touch /out/alive; done"])
+@pytest.mark.parametrize(
+    "rest",
+    [pytest.param("true", marks=pytest.mark.long), "while sleep 0.1; do touch /out/alive; done"],
+)
 async def test_job_starts_once_if_the_podman_service_dies_at_its_start(device, web, tmp_path, rest):
     tmp_path.chmod(0o777)
     command = ("sh", "-c", f"echo started >> /out/log; {rest}")

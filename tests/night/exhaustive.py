@@ -279,8 +279,8 @@ EXHAUSTIVE_PARTS = {
     ),
     "runtime": Part(
         10,
-        "container hardening, secret files and mDNS",
-        integration("hardening mounts secret_files peers"),
+        "container hardening, secret files, exec and mDNS",
+        integration("hardening mounts secret_files peers podman_runtime exec_output exec_signals"),
         ("node/containers", "netmesh"),
     ),
     "self-healing": Part(

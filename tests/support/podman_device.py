@@ -19,6 +19,7 @@ from node.containers.vault import Vault
 from node.device import facts, hardware
 from node.reconcile import perform, planner
 from node.reconcile.planner import PlannerInput, ReconcilePlan
+from tests.support import labs
 from tests.support.podman_box import PodmanBox, run
 from tests.support.replicas import a_replica
 
@@ -57,9 +58,7 @@ PATIENCE = 60.0  # seconds
 async def until(condition: Callable[[], bool]) -> float:
     """Wait until the condition is true; return the elapsed seconds."""
     began = time.monotonic()
-    while not condition():
-        assert time.monotonic() - began < PATIENCE, "it took too long"
-        time.sleep(0.005)
+    labs.wait(condition, "the condition", within=PATIENCE, every=0.005)
     return time.monotonic() - began
 
 

@@ -6,7 +6,9 @@ import sys
 
 import msgspec
 import pytest
+from click.testing import CliRunner
 
+from edge.ctl import main
 from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.trust_store import CompletionNames
@@ -61,14 +63,15 @@ def edgectl(home, *arguments, **environment):
 )
 def test_completes_names_without_hub_or_passphrase(home, typed, expected):
     """An unknown context gives no completions, not an error."""
-    arguments = typed.split(" ")
-    output = edgectl(
-        home,
-        COMP_WORDS=typed,
-        COMP_CWORD=str(len(arguments) - 1),
-        _EDGECTL_COMPLETE="bash_complete",
-    )
-    assert output.split() == [f"plain,{name}" for name in expected]
+    variables = {
+        "EDGE_HOME": str(home),
+        "COMP_WORDS": typed,
+        "COMP_CWORD": str(typed.count(" ")),
+        "_EDGECTL_COMPLETE": "bash_complete",
+    }
+    result = CliRunner().invoke(main.cli, env=variables, prog_name="edgectl")
+    assert (result.exit_code, result.stderr) == (0, "")
+    assert result.stdout.split() == [f"plain,{name}" for name in expected]
 
 
 @pytest.mark.parametrize("command", ["deploy", "validate"])

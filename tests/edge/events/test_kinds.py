@@ -16,7 +16,9 @@ UNREPORTED_STATES = {"suspect"}  # most suspicions are refuted, so they cause no
 
 def emitted_kinds(package: str) -> set[str]:
     """Return the literal event kinds that a package passes to `EMITTERS` and `EVENT_TYPES`."""
-    trees = (ast.parse(path.read_text()) for path in (ROOT / package).rglob("*.py"))
+    texts = (path.read_text() for path in (ROOT / package).rglob("*.py"))
+    names = EMITTERS | EVENT_TYPES
+    trees = (ast.parse(text) for text in texts if any(f"{name}(" in text for name in names))
     calls = (node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call))
     return {kind for call in calls for kind in _literals(_kind_argument(call))}
 

@@ -53,7 +53,7 @@ def cut_off(world: Simulation):
     return links
 
 
-@pytest.mark.parametrize("failover", ["available", "none"])
+@pytest.mark.parametrize("failover", ["available", pytest.param("none", marks=pytest.mark.long)])
 def test_replica_count_follows_the_load(failover: str) -> None:
     world = shop(failover=failover)
     load(world, 5.0, 13)

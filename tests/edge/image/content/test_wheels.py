@@ -52,6 +52,7 @@ def test_has_the_python_link_and_the_edge_node_script(venv):
     assert "from node.entry_point import main" in script
 
 
+@pytest.mark.long
 def test_installs_from_site_packages_without_a_clone(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
     with zipfile.ZipFile(wheels.build_wheel(ROOT, tmp_path)) as wheel:
