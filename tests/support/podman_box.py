@@ -130,6 +130,8 @@ class PodmanBox:
             **os.environ,
             "CONTAINERS_CONF": conf,
             "CONTAINERS_REGISTRIES_CONF": str(self.folder / "registries.conf"),
+            # Otherwise each `/info` searches the files of all packages for conmon and runc.
+            "DPKG_ADMINDIR": str(self.folder / "no-packages"),
             "TMPDIR": str(self.folder),
             "PATH": f"{self.folder}/bin:{os.environ['PATH']}",
         }
