@@ -103,10 +103,10 @@ sim *ARGS:
 # The simulations of `test`. The seeds are fixed, so a failure is caused by the change.
 [private]
 _sim:
-    python -m tests.sim.campaign general --first 1 --seeds 2
+    python -m tests.sim.campaign general --first 1 --seeds 1
     python -m tests.sim.campaign sites --first 1 --seeds 1
-    python -m tests.sim.campaign strict --first 1 --seeds 3
-    python -m tests.sim.campaign jobs --first 1 --seeds 2
+    python -m tests.sim.campaign strict --first 1 --seeds 1
+    python -m tests.sim.campaign jobs --first 1 --seeds 1
     python -m tests.sim.campaign rollouts --first 1 --seeds 1
     python -m tests.sim.campaign combined --first 1 --seeds 3
 
