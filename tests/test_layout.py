@@ -39,6 +39,7 @@ RELEASED = {
     ("edge", "Held"),  # released with two meanings
     ("edge", "Problem"),  # the one in `edge.api` names a component in /openapi.json
 }
+PUBLIC_CLASS = re.compile(r"^class ([A-Za-z]\w*)[(:]", re.MULTILINE)
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
 
@@ -137,9 +138,8 @@ def test_class_names_are_unique_within_a_package() -> None:
         package = path.relative_to(ROOT).parts
         if package[0] in PACKAGES:
             scope = "/".join(package[:2]) if package[1] in TOOLS else package[0]
-            for node in syntax_tree(path).body:
-                if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
-                    modules_by_class.setdefault((scope, node.name), []).append(dotted(path))
+            for name in PUBLIC_CLASS.findall(path.read_text()):
+                modules_by_class.setdefault((scope, name), []).append(dotted(path))
     assert {name for name, modules in modules_by_class.items() if len(modules) > 1} <= RELEASED
 
 
