@@ -11,7 +11,7 @@ from edge.model.replication import CopyStatus, DataStatus
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import colocation, replicated, volumes
 from edge.placement.replicated import Holder, Recovery
-from edge.text_utils import join_truncated, quoted_command
+from edge.text_utils import join_truncated
 from edge.units import format_duration
 
 
@@ -58,7 +58,7 @@ class ReplicatedUnit(Struct, frozen=True, kw_only=True):
     def advice(self) -> str:
         """Return the next step for a unit that is behind."""
         if self.copies or self.problem:
-            return quoted_command(self.problem) or f"edgectl ps {deployment_of(self.slot)}"
+            return f"edgectl ps {deployment_of(self.slot)}"
         return f"add a device at site {self.device.site}, or run edgectl node approve NAME"
 
 

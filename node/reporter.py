@@ -7,11 +7,13 @@ from typing import Any
 
 from msgspec import structs, to_builtins
 
+from edge import conditions
 from edge.documents import Report
 from edge.errors import StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.placement import volumes
 from edge.services import site_dns
+from edge.text_utils import quoted_command
 from node import status
 from node.containers.stored_volumes import StoredVolume
 from node.desired.report import build_report
@@ -71,7 +73,8 @@ class StatusReporter:
         statuses = self._daemon.reconciler.core.secrets.annotate(statuses)
         for service in self._services.loaded():
             statuses = service.annotate(statuses)
-        return (*statuses, *self._agent.intake.rejected_statuses(statuses))
+        rejected = self._agent.intake.rejected_statuses(statuses)
+        return tuple(map(add_advice, (*statuses, *rejected)))
 
     def local_status(self) -> dict[str, Any]:
         """Return what `edge-node status` shows."""
@@ -190,3 +193,11 @@ class StatusReporter:
         workloads = deployment.workloads if deployment else ()
         for job in volumes.volume_init_jobs(workloads, removed.volume):
             self._daemon.reconciler.core.runs.forget_job_runs(removed.deployment, job)
+
+
+def add_advice(status: ReplicaStatus) -> ReplicaStatus:
+    """Add the command that an error of this daemon marks with backticks, as a condition."""
+    command = quoted_command(status.reason)
+    if not command or conditions.suggested_command(status):
+        return status
+    return conditions.add(status, conditions.advise(command))

@@ -10,7 +10,7 @@ from edge.api.nodes import ReplicaRow
 from edge.health import jobs
 from edge.health.problems import Kind, Problem, Subject, replica_subject
 from edge.health.rows import FleetRows
-from edge.text_utils import join_truncated, quoted_command
+from edge.text_utils import join_truncated
 
 FAILURE_KINDS = frozenset({Kind.REPLICA_FAILING, Kind.REPLICA_UNHEALTHY, Kind.CRASH_LOOP})
 """The problems of a replica that was started and does not work."""
@@ -53,7 +53,7 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             subject,
             "notice" if is_spare else "error",
             f"{subject.name}{place} is {row.state}: {row.reason or 'not healthy'}",
-            conditions.suggested_command(row) or quoted_command(row.reason) or advice,
+            conditions.suggested_command(row) or advice,
             replicas=(row,),
         )
 
