@@ -3,12 +3,14 @@
 A write creates a temporary file in the same folder, fsyncs it, renames it and fsyncs
 the folder. Measured on a real ext4 image, a rename without fsync comes back as an empty
 file. A newly created folder is fsynced into its parent, or the file would be lost with
-it. `remove_temporary` deletes the temporary files that a power cut leaves.
+it. `remove_temporary_files` deletes the temporary files that a power cut leaves.
 """
 
 import errno
+import fcntl
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from edge.errors import StoreError
@@ -182,6 +184,17 @@ def sync_folder(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def lock_folder(folder: Path, *, wait: bool = True) -> Iterator[None]:
+    """Hold an exclusive lock on a folder. Without ``wait``, raise `BlockingIOError` if taken."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
     finally:
         os.close(descriptor)
 

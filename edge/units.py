@@ -1,10 +1,16 @@
-"""Units of size and time, and formatters for them, exact or rounded.
+"""Units of size and time, their formatters, and batching by size.
 
 The output of `format_exact_size` and `format_exact_duration` parses to the same value in a
 manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
 """
 
+import math
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
+
 from edge.text_utils import pluralise
+
+T = TypeVar("T")
 
 KIB = 1024
 MIB = 1024**2
@@ -72,3 +78,26 @@ def format_duration(seconds: float) -> str:
         return f"{minutes} min {rest} s" if rest else f"{minutes} min"
     hours, minutes = divmod(minutes, 60)
     return f"{hours} h {minutes} min" if minutes else f"{hours} h"
+
+
+def batch_by_size(
+    items: Iterable[T],
+    size_of: Callable[[T], int],
+    size_max: int,
+    count_max: float = math.inf,
+    *,
+    separator_size: int = 0,
+) -> Iterator[tuple[T, ...]]:
+    """Split items, in order, into batches within both limits. An oversized item goes alone."""
+    batch: list[T] = []
+    room = size_max
+    for item in items:
+        size = size_of(item)
+        if batch and (size > room or len(batch) >= count_max):
+            yield tuple(batch)
+            batch = []
+            room = size_max
+        batch.append(item)
+        room -= size + separator_size
+    if batch:
+        yield tuple(batch)

@@ -11,6 +11,7 @@ from random import Random
 
 import msgspec
 
+from edge import units
 from netmesh import wire
 from netmesh.cipher import Cipher
 from netmesh.gossip import GossipStore
@@ -102,7 +103,7 @@ class MeshTransport:
     ) -> list[SendInstruction]:
         """Return the send instructions for this gossip, in as many datagrams as needed."""
         sent: list[SendInstruction] = []
-        for batch in _batches(gossip):
+        for batch in units.batch_by_size(gossip, wire.encoded_size, GOSSIP_DATAGRAM_BYTES):
             sent += self.send(to, GossipOnly(), to.route(now), 0, batch)
         return sent
 
@@ -162,18 +163,3 @@ class MeshTransport:
     def _refuse(self, reason: str) -> list[SendInstruction]:
         self.refused[reason] += 1
         return []
-
-
-def _batches(gossip: Iterable[Gossip]) -> Iterable[tuple[Gossip, ...]]:
-    batch: list[Gossip] = []
-    room = GOSSIP_DATAGRAM_BYTES
-    for item in gossip:
-        length = wire.encoded_size(item)
-        if batch and length > room:
-            yield tuple(batch)
-            batch = []
-            room = GOSSIP_DATAGRAM_BYTES
-        batch.append(item)
-        room -= length
-    if batch:
-        yield tuple(batch)

@@ -13,12 +13,11 @@ A blob or image counts only when both of its files exist; the JSON file is writt
 cached in memory. This module does not import zstd, so a hub can run without it.
 """
 
-import fcntl
 import hashlib
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import TypeVar
@@ -175,15 +174,9 @@ class BlobStore(Struct, frozen=True):
         self.pack_path(digest).unlink(missing_ok=True)
         shutil.rmtree(Path(self.folder, "deltas", _hex(digest)), ignore_errors=True)
 
-    @contextmanager
-    def lock(self) -> Iterator[None]:
+    def lock(self) -> AbstractContextManager[None]:
         """Keep other threads and processes from adding, renewing or deleting files."""
-        descriptor = os.open(Path(self.folder).parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(descriptor)
+        return files.lock_folder(Path(self.folder).parent)
 
     def used_bytes(self, part: str = "") -> int:
         """Return the total size of the store's files, or of those in one subfolder."""

@@ -5,11 +5,9 @@ copied to ``bundle/ATTEMPT/`` in the state folder, and ``bundle/import.json``, w
 to it. If the images do not fit, only the devices' documents are copied.
 """
 
-import fcntl
 import os
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -72,7 +70,7 @@ class Staging(Struct, frozen=True):
         """Verify and copy a bundle. The earlier import is replaced only when that has succeeded."""
         try:
             files.make_folder(self.folder)
-            with self._lock():
+            with files.lock_folder(self.folder, wait=False):
                 self._remove_other_copies()
                 try:
                     self._copy(bundle, record)
@@ -87,7 +85,7 @@ class Staging(Struct, frozen=True):
 
     def remove_interrupted_copies(self) -> None:
         """Remove what a power cut left of an import."""
-        with suppress(OSError), self._lock():
+        with suppress(OSError), files.lock_folder(self.folder, wait=False):
             self._remove_other_copies()
 
     def remove_copy(self, record: ImportRecord) -> None:
@@ -99,7 +97,7 @@ class Staging(Struct, frozen=True):
 
     def remove_all(self, record: ImportRecord | None) -> None:
         """Remove the whole folder, unless an import has replaced ``record`` or is running."""
-        with suppress(OSError), self._lock():
+        with suppress(OSError), files.lock_folder(self.folder, wait=False):
             if self.read_record() == record:
                 shutil.rmtree(self.folder)
 
@@ -134,15 +132,6 @@ class Staging(Struct, frozen=True):
         for path in self.folder.iterdir():
             if path.is_dir() and (record is None or path.name != record.attempt):
                 shutil.rmtree(path, ignore_errors=True)
-
-    @contextmanager
-    def _lock(self) -> Iterator[None]:
-        descriptor = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            yield
-        finally:
-            os.close(descriptor)
 
 
 def _copy_file(bundle: OfflineBundle, entry: IndexEntry, target: Path | None) -> None:

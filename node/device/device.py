@@ -4,8 +4,6 @@ Every command starts with `open_device_state`. It generates the keys on the firs
 verifies every stored document again on later starts.
 """
 
-import fcntl
-import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -168,15 +166,12 @@ def joined_fleet_name(folder: Path) -> str:
 def lock_state_folder(folder: Path) -> Iterator[None]:
     """Lock the state folder, so that only one daemon uses it at a time."""
     folder.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        yield
+        with files.lock_folder(folder, wait=False):
+            yield
     except BlockingIOError as error:
         problem = f"cannot use {folder}: another edge-node is using it; stop it first"
         raise ConfigError(problem) from error
-    finally:
-        os.close(descriptor)
 
 
 def read_anchor(folder: Path) -> tuple[str, str]:

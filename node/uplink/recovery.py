@@ -6,7 +6,7 @@ selects documents that any hub of the fleet may read, and they go only to the hu
 
 from collections.abc import Callable, Container, Iterable, Iterator
 
-from edge import decoding, envelope
+from edge import decoding, envelope, units
 from edge.mqtt.messages import Question
 from edge.trust.versions import VERSION_JUMP_MAX
 
@@ -14,7 +14,6 @@ MAX_REQUESTED_DOCUMENTS = 256  # per request
 MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024
 MAX_DOCUMENTS_PER_MESSAGE = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
 """The most documents resent in one MQTT message, assuming four signatures per document."""
-DOCUMENT_SEPARATOR_BYTES = 1
 
 
 def requested_document_names(payload: bytes) -> tuple[str, ...]:
@@ -45,15 +44,8 @@ def pack_document_batches(
     streams: Iterable[str], stored: Container[str], envelopes: Callable[[str], tuple[bytes, ...]]
 ) -> Iterator[bytes]:
     """Yield the stored versions of the named documents, in order, in message-sized batches."""
-    packed: list[bytes] = []
-    size = 0
-    for document in (e for stream in streams if stream in stored for e in envelopes(stream)):
-        is_full = len(packed) >= MAX_DOCUMENTS_PER_MESSAGE
-        if packed and (is_full or size + len(document) > MAX_MESSAGE_BYTES):
-            yield envelope.bundle(packed)
-            packed = []
-            size = 0
-        packed.append(document)
-        size += len(document) + DOCUMENT_SEPARATOR_BYTES
-    if packed:
-        yield envelope.bundle(packed)
+    documents = (e for stream in streams if stream in stored for e in envelopes(stream))
+    batches = units.batch_by_size(
+        documents, len, MAX_MESSAGE_BYTES, MAX_DOCUMENTS_PER_MESSAGE, separator_size=1
+    )
+    return map(envelope.bundle, batches)

@@ -234,3 +234,11 @@ def test_check_format_rejects_a_newer_format_and_names_both_numbers(tmp_path):
     expected = rf"{tmp_path}: it has format 12, but this edge-node supports only 2; .*newer release"
     with pytest.raises(StoreError, match=expected):
         files.check_state_format_version(tmp_path, 2, "edge-node")
+
+
+def test_a_folder_has_one_lock_holder_at_a_time(tmp_path: Path) -> None:
+    second = files.lock_folder(tmp_path, wait=False)
+    with files.lock_folder(tmp_path), pytest.raises(BlockingIOError), second:
+        pass
+    with files.lock_folder(tmp_path, wait=False):
+        pass

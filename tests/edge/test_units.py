@@ -79,3 +79,9 @@ def test_format_mib_shows_a_decimal_for_small_values(count, text):
 )
 def test_format_duration_uses_one_or_two_units(seconds, text):
     assert units.format_duration(seconds) == text
+
+
+def test_batches_keep_the_order_and_both_limits() -> None:
+    items = ["aa", "bb", "ccc", "dd", "oversized", "e", "f", "g"]
+    batches = units.batch_by_size(items, len, 5, 2, separator_size=1)
+    assert list(batches) == [("aa", "bb"), ("ccc",), ("dd",), ("oversized",), ("e", "f"), ("g",)]

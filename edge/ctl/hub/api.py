@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from edge import decoding, documents, envelope, files, legacy_status
+from edge import decoding, documents, envelope, files, legacy_status, units
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
@@ -190,7 +190,10 @@ class HubClient:
         optional = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
         headers = {name: value for name, value in optional.items() if value}
         results: list[Result] = []
-        for part in _batches(sealed):
+        batches = units.batch_by_size(
+            sealed, len, MAX_BATCH_PAYLOAD_BYTES, envelope.BUNDLE_COUNT_MAX, separator_size=1
+        )
+        for part in batches:
             body = envelope.bundle(part)
             try:
                 reply = self._connection.post("/v1/documents", body, headers)
@@ -510,22 +513,6 @@ class HubClient:
         )
         files.write(login.session, msgspec.json.encode(cached))
         return token.token
-
-
-def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """Split signed documents into batches within the hub's size and count limits."""
-    batch: list[bytes] = []
-    size = 0
-    for document in sealed:
-        is_full = size + len(document) > MAX_BATCH_PAYLOAD_BYTES
-        if batch and (is_full or len(batch) == envelope.BUNDLE_COUNT_MAX):
-            yield batch
-            batch = []
-            size = 0
-        batch.append(document)
-        size += len(document) + 1
-    if batch:
-        yield batch
 
 
 def _results(reply: HttpReply) -> tuple[Result, ...]:

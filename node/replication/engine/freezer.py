@@ -5,12 +5,11 @@ noted in a file, so that they are resumed even if this process is killed.
 """
 
 import errno
-import fcntl
 import os
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
 from edge import files
@@ -49,15 +48,9 @@ def _container_control(lines: Iterable[str], container: str) -> list[Path]:
     return []
 
 
-@contextmanager
-def pause_lock(notes: Path) -> Iterator[None]:
+def pause_lock(notes: Path) -> AbstractContextManager[None]:
     """Wait until no other job pauses. A backup and a sync would resume each other's containers."""
-    descriptor = os.open(notes, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(descriptor)
+    return files.lock_folder(notes)
 
 
 @contextmanager

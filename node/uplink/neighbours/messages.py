@@ -10,7 +10,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import decoding, envelope
+from edge import decoding, envelope, units
 from edge.names import Counter
 
 MAX_MESSAGE_BYTES = 600  # bytes of one message (`netmesh.wire`)
@@ -75,15 +75,9 @@ def paginate_document_versions(
     versions: Iterable[tuple[str, DocumentVersionCounter]],
 ) -> Iterator[DocumentVersions]:
     """Split a list of document versions into pages that each fit into one request."""
-    page: list[tuple[str, DocumentVersionCounter]] = []
-    room = VERSION_LIST_PAGE_BYTES
-    for entry in versions:
-        size = len(msgspec.msgpack.encode(entry))
-        if page and (size > room or len(page) == MAX_DOCUMENTS_PER_REQUEST):
-            yield tuple(page)
-            page = []
-            room = VERSION_LIST_PAGE_BYTES
-        page.append(entry)
-        room -= size
-    if page:
-        yield tuple(page)
+    return units.batch_by_size(
+        versions,
+        lambda entry: len(msgspec.msgpack.encode(entry)),
+        VERSION_LIST_PAGE_BYTES,
+        MAX_DOCUMENTS_PER_REQUEST,
+    )
