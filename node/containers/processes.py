@@ -34,7 +34,7 @@ def is_alive(pid: int, container_id: str) -> bool:
     if descriptor is None:
         return False
     try:
-        return not _has_ended(descriptor) and _is_in_container(pid, container_id)
+        return not has_ended(descriptor) and _is_in_container(pid, container_id)
     finally:
         os.close(descriptor)
 
@@ -48,7 +48,7 @@ def has_exited(pid: int) -> bool:
     if descriptor is None:
         return True
     try:
-        return _has_ended(descriptor)
+        return has_ended(descriptor)
     finally:
         os.close(descriptor)
 
@@ -176,7 +176,8 @@ def _open_pidfd(pid: int) -> int | None:
     return None
 
 
-def _has_ended(descriptor: int, within: float = 0.0) -> bool:
+def has_ended(descriptor: int, within: float = 0.0) -> bool:
+    """Return whether the process of a pidfd has ended, waiting up to ``within`` seconds."""
     poll = select.poll()
     poll.register(descriptor, select.POLLIN)
     return bool(poll.poll(within * 1000))
@@ -255,7 +256,7 @@ def wait_for_exec_conmon(session: str, *, within: float) -> bool:
             continue
         if (descriptor := _open_pidfd(conmon.pid)) is not None:
             try:
-                if not _has_ended(descriptor, within):
+                if not has_ended(descriptor, within):
                     return False
             finally:
                 os.close(descriptor)

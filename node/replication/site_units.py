@@ -9,6 +9,7 @@ from edge.names import Slot, deployment_of, workload_of
 from edge.placement import volumes
 from node.replication import units
 from node.replication.inputs import MoveRequest
+from node.replication.models import Unit
 from node.replication.observation import SiteObservation
 from node.replication.records import UnitRecord
 from node.replication.regrouping import Grouping, Regroup
@@ -79,11 +80,11 @@ def _outgoing_units(
         if (revision := previous.get(deployment_of(slot))) and revision.version == version
         if all(e.name != workload_of(slot) for e in deployments[revision.name].workloads)
     ]
-    return [e for e in units.replicated_units(previous, slots) if not _overlaps(e, running)]
+    return [e for e in units.replicated_units(previous, slots) if not _overlaps(e.unit, running)]
 
 
-def _overlaps(spec: UnitSpec, others: list[UnitSpec]) -> bool:
-    return any(e.unit.id == spec.unit.id or e.unit.shares_volume(spec.unit) for e in others)
+def _overlaps(unit: Unit, others: list[UnitSpec]) -> bool:
+    return any(e.unit.id == unit.id or e.unit.shares_volume(unit) for e in others)
 
 
 def _running_revisions(site: SiteObservation) -> dict[str, int]:
@@ -109,8 +110,7 @@ def _grouping(
         records=[
             record
             for record in records
-            if record.history.is_retired
-            or any(e.unit.id == record.unit.id or e.unit.shares_volume(record.unit) for e in specs)
+            if record.history.is_retired or _overlaps(record.unit, specs)
         ],
         announcements=[each for spec in specs for each in site.announcements_about(spec, ())],
         former=[e for e in site.announcements if any(e.key == r.unit.key for r in records)],
@@ -125,7 +125,7 @@ def _idle_units(
 ) -> Iterator[UnitSpec]:
     """Yield the units with data here that are stopped, unscheduled or no longer replicated."""
     for spec in declared:
-        if _overlaps(spec, running):
+        if _overlaps(spec.unit, running):
             continue
         stored = [each.unit for each in records if each.unit.shares_volume(spec.unit)]
         # Other replicas of an unreplicated workload have volumes with the same names.

@@ -13,7 +13,6 @@ dnsmasq is optional: programs that read /etc/hosts work without it.
 
 import asyncio
 import os
-import select
 import shutil
 import signal
 import socket
@@ -80,7 +79,9 @@ class DnsmasqPool:
         have heard from the other devices yet, so it does not drop their records.
         """
         running = [
-            k for k, v in self._servers.items() if LAN_DNS_ARGS[0] in k and not _has_exited(v)
+            k
+            for k, v in self._servers.items()
+            if LAN_DNS_ARGS[0] in k and not processes.has_ended(v.pidfd)
         ]
         if not running:
             return desired
@@ -101,7 +102,7 @@ class DnsmasqPool:
         for args in sorted(self._desired):
             if server := self._servers.get(args):
                 server.unused_since = None
-                if not _has_exited(server):
+                if not processes.has_ended(server.pidfd):
                     continue
                 _stop(self._servers.pop(args))
                 code = server.child.returncode if server.child else "unknown"
@@ -135,7 +136,9 @@ class DnsmasqPool:
         first = CONTAINER_DNS_PORTS[zlib.crc32(repr(args).encode()) % len(CONTAINER_DNS_PORTS)]
         if LAN_DNS_ARGS[0] in args:
             first = site_dns.SERVER_PORTS[0]
-        taken = {each.port for each in self._servers.values() if not _has_exited(each)}
+        taken = {
+            each.port for each in self._servers.values() if not processes.has_ended(each.pidfd)
+        }
         for port in range(first, first + PORT_ATTEMPTS):
             if port not in taken and _is_free(port):
                 return port
@@ -214,12 +217,6 @@ def _is_listening(pid: int, port: int) -> bool:
     return is_waiting and f":{port:04X} 00000000:0000" in sockets
 
 
-def _has_exited(server: _Server, timeout: float = 0.0) -> bool:
-    poll = select.poll()
-    poll.register(server.pidfd, select.POLLIN)
-    return bool(poll.poll(timeout * 1000))
-
-
 def _move_clients_and_stop(server: _Server) -> None:
     """Send long-lived client sockets to the server's successor, and then stop the server."""
     ports = ("--orig-port-dst", str(site_dns.DNS_PORT), "--reply-port-src", str(server.port))
@@ -232,7 +229,7 @@ def _stop(server: _Server) -> None:
     for number in (signal.SIGTERM, signal.SIGKILL):
         with suppress(ProcessLookupError):
             signal.pidfd_send_signal(server.pidfd, number)
-        if _has_exited(server, STOP_TIMEOUT):
+        if processes.has_ended(server.pidfd, STOP_TIMEOUT):
             break
     if server.child:
         server.child.poll()
