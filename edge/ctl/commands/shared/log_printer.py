@@ -99,14 +99,13 @@ class LogPrinter(Struct, kw_only=True):
     def _drain_updates(self, merger: LogMerger) -> None:
         """Wait briefly for an update, then handle all that are queued."""
         with suppress(Empty):
-            update = self._updates.get(timeout=FLUSH_INTERVAL)
-            self._has_begun.set()
-            for _ in range(QUEUE_SIZE):
+            for count in range(QUEUE_SIZE):
+                update = self._updates.get(block=count == 0, timeout=FLUSH_INTERVAL)
+                self._has_begun.set()
                 if isinstance(update, LogUpdate):
                     self._handle_update(update, merger)
                 else:
                     self._add_readers(update, merger.started_at)
-                update = self._updates.get_nowait()
 
     def _handle_update(self, update: LogUpdate, merger: LogMerger) -> None:
         merger.add(update.lines, time.monotonic())
