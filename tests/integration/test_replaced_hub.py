@@ -56,3 +56,8 @@ def test_a_hub_that_the_root_key_did_not_adopt_is_refused(site):
     stranger.edgectl(*start_new_hub(site))  # its key list now has a higher version
     site.edgectl("get", "nodes", code=ExitCode.NOT_ALLOWED)
     assert chain.read_bytes() == before
+
+
+def test_a_restored_hub_answers_as_soon_as_the_command_ends(site):
+    site.edgectl("hub", "restore", *start_new_hub(site)[2:])
+    site.edgectl("get", "nodes")

@@ -1,7 +1,6 @@
 """`edgectl hub`: adds (adopts) a hub to the fleet, or restores a lost hub."""
 
 import re
-import time
 from pathlib import Path
 
 import click
@@ -19,6 +18,8 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, add_unreachable_hub_hint
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.operation import BestEffort
 from edge.documents import HubSite
 from edge.errors import ConfigError, EdgeError, TrustError, Unreachable, WireError
 from edge.sealing import is_key
@@ -81,7 +82,7 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
             else:
                 with _pinned_connection(addr, expected) as pinned:
                     _adopt(fleet, HubClient(pinned), adoption)
-                _await_certificate(connection)
+                _wait_for_certificate(addr, info.ca, CERTIFICATE_TIMEOUT)
             _back_up_keys(fleet, HubClient(connection), root_key)
         _save_hub_address(fleet, addr)
     terminal.print_message(f"adopted {site.url} (trust version {fleet.trusted_keys.version})")
@@ -113,7 +114,7 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
                 HubClient(connection).submit_signed_documents(chain, code, keys.text)
                 for sealed in chain[len(fleet.store.chain) :]:
                     fleet.record_in_trust_store(sealed)
-        _await_start(fleet, addr)
+        _wait_for_certificate(addr, fleet.trusted_keys.ca, START_TIMEOUT)
         _save_hub_address(fleet, addr)
     terminal.print_message(f"restored the hub at {site.url}; devices now upload its lost state")
     terminal.print_message("watch the recovery with: edgectl events --follow")
@@ -148,19 +149,30 @@ def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[byte
     return (documents.sign(document, fleet.root_key(root_key)),)
 
 
-def _await_start(fleet: Fleet, addr: http_client.ServerAddress) -> None:
-    """Wait until the hub has restarted with the restored keys and a new certificate."""
-    context = tls.client_context(fleet.trusted_keys.ca.encode())
-    until = time.monotonic() + START_TIMEOUT
-    while True:
+def _wait_for_certificate(addr: http_client.ServerAddress, ca: str, timeout: float) -> None:
+    """Wait until the hub serves the fleet with a certificate from ``ca`` for this address."""
+    context = tls.client_context(ca.encode())
+
+    def probe() -> HubWord | EdgeError:
         try:
             with http_client.HubConnection(addr, context) as connection:
-                if HubClient(connection).info().adopted:
-                    return
-        except (TrustError, Unreachable):
-            if time.monotonic() > until:
-                raise
-        time.sleep(POLL_INTERVAL)
+                return HubClient(connection).info()
+        except (TrustError, Unreachable) as error:
+            return error
+
+    certificate: BestEffort[HubWord | EdgeError] = BestEffort(
+        name="the renewal of the hub's certificate",
+        is_reached=lambda reply: isinstance(reply, HubWord) and reply.adopted,
+        limit=timeout,
+        min_interval=POLL_INTERVAL,
+    )
+    poller: loop.Poller[HubWord | EdgeError] = loop.periodic(probe, can_retry=False)
+    reply = loop.wait(certificate, poller)
+    if isinstance(reply, EdgeError):
+        raise reply
+    if not reply.adopted:
+        problem = f"the hub at {addr} has not joined the fleet after {timeout:g} s"
+        raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; check its log, then try again")
 
 
 def _save_hub_address(fleet: Fleet, addr: http_client.ServerAddress) -> None:
@@ -211,20 +223,6 @@ def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
         advice = f"start the hub with --url {connection.at}"
         raise TrustError(error.reason, f"{error}; {advice}") from error
     return True
-
-
-def _await_certificate(connection: http_client.HubConnection) -> None:
-    """Wait until the hub has added its newly adopted address to its TLS certificate."""
-    until = time.monotonic() + CERTIFICATE_TIMEOUT
-    while True:
-        try:
-            connection.open()
-        except TrustError:
-            if time.monotonic() > until:
-                raise
-            time.sleep(POLL_INTERVAL)
-        else:
-            return
 
 
 def _site(info: HubWord, addr: http_client.ServerAddress) -> HubSite:
