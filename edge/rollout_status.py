@@ -10,6 +10,8 @@ from edge.text_utils import join_truncated
 from edge.trust import evidence
 
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
+ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
+"""The phases during and after a rollback."""
 
 
 def is_paused_by_operator(rollout: RolloutRow) -> bool:
@@ -21,7 +23,7 @@ def is_paused_by_operator(rollout: RolloutRow) -> bool:
 
 def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
-    is_rollback = rollout.phase in {"going-back", *ROLLED_BACK_PHASES}
+    is_rollback = rollout.phase in ROLLBACK_PHASES
     verb, action = ("roll back", "abort") if is_rollback else ("update", "promote")
     cause = "the devices that tested the revision were revoked, or their reports are unusable"
     problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"

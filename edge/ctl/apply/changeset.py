@@ -227,7 +227,8 @@ def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> No
         documents.append(next_voter_list_document(fleet, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
-        documents += [draft.deployment] if draft.plan.is_new_version else []
+        if draft.plan.is_new_version:
+            documents.append(draft.deployment)
     _submit_and_report(fleet, (*documents, *change.deletions))
     for voter_change in change.voter_changes:
         voter_changes.submit_remaining_steps(fleet, voter_change, time_limit)

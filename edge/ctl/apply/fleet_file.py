@@ -68,10 +68,10 @@ def _labels(table: TomlTable) -> dict[str, str]:
     labels = {}
     table.check_keys(NODE_TABLE_KEYS)
     for key, value, at in table.read_entries("labels"):
-        text = f"{key}={convert_or_raise_at(value, scalars.parse_text, at)}"
-        if problem := label_problem(key, text.removeprefix(f"{key}=")):
-            raise at.error(f"cannot set the label {text!r}: {problem}")
-        labels[key] = text.partition("=")[2]
+        labels[key] = convert_or_raise_at(value, scalars.parse_text, at)
+        if problem := label_problem(key, labels[key]):
+            label = f"{key}={labels[key]}"
+            raise at.error(f"cannot set the label {label!r}: {problem}")
     return labels
 
 

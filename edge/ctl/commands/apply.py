@@ -1,7 +1,6 @@
 """`edgectl apply`, `pin` and `show`: deploy a folder, pin image digests, print a manifest."""
 
 import shlex
-import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import cache
@@ -171,7 +170,7 @@ def _confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
     """Ask for confirmation on a terminal; without one, deletions require ``--yes``."""
     if is_yes or not change.count:
         return
-    if sys.stdin.isatty():
+    if terminal.is_interactive():
         question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
         click.confirm(question, abort=True, err=True)
     elif change.deletions:

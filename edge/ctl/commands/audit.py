@@ -125,6 +125,7 @@ def _format_signers(owners: Iterable[SignerInfo]) -> str:
     names = []
     for owner in owners:
         notes = [] if owner.role == "operator" else [f"{owner.role} key"]
-        notes += ["removed"] if owner.removed else []
+        if owner.removed:
+            notes.append("removed")
         names.append(f"{owner.name} ({', '.join(notes)})" if notes else owner.name)
     return ", ".join(names)

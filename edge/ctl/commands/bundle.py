@@ -70,7 +70,7 @@ def export_bundle(opts: GlobalOptions, site: str, folder: Path) -> None:
     with open_fleet(opts.context) as fleet:
         result = export.export_bundle(fleet, site, folder)
     for warning in result.warnings:
-        terminal.print_message(f"warning: {replace_unprintable(warning)}")
+        terminal.print_message(f"warning: {warning}")
     content = f"{pluralise(len(result.nodes), 'device')}, {pluralise(len(result.images), 'image')}"
     summary = f"wrote {result.folder}: {content}, {units.format_size(result.size)}"
     opts.print_result(result, f"{summary}\n{EXPORT_NOTE}")

@@ -7,10 +7,9 @@ import msgspec
 
 from edge import names
 from edge.ctl.fleet import bootstrap
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
+from edge.ctl.fleet.fleet import normalise_hub_url
 from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
-from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, global_options, make_shell_completer, yes_option
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
@@ -94,8 +93,7 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
-    address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
-    added = Context(fleet=fleet, anchor=root, hub=str(address))
+    added = Context(fleet=fleet, anchor=root, hub=normalise_hub_url(url))
     folder = contexts.create_context(name, added)
     try:
         bootstrap.fetch_trusted_keys(trust_store.load(folder, fleet, root), added.hub)

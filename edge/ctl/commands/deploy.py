@@ -130,12 +130,11 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         from edge.ctl.output import tables
 
         rows = [tables.replica_to_json(row) for row in status.replicas]
-        result = {"name": signed.name, "version": signed.version, "replicas": rows}
-        terminal.print_data(opts.format_data(result))
+        opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
 
 
 @click.command()
-@click.argument("name", shell_complete=options.COMPLETE_DEPLOYMENTS)
+@options.deployment_argument
 @click.option("--timeout", type=DURATION_PARAM, default=120.0, help="How long to wait.")
 @yes_option
 @global_options

@@ -1,7 +1,6 @@
 """`edgectl deploy-key`: manages the keys with which pipelines release images."""
 
 import secrets
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -199,7 +198,7 @@ def _offer_to_keep(fleet: Fleet, releases: Sequence[CurrentRevision], *, is_yes:
                 f"  {name}/{each.name} runs {origins.describe_image(each.image)}"
             )
         question = f"Sign {name} with these images as the operator?"
-        if is_yes or (sys.stdin.isatty() and click.confirm(question, err=True)):
+        if is_yes or (terminal.is_interactive() and terminal.confirm(question)):
             signing.submit_as_operator(fleet, current, {})
         else:
             terminal.print_message(

@@ -154,7 +154,7 @@ def show_trust(opts: GlobalOptions) -> None:
         "hubs": [tables.pick_fields(hub, ("key", "url", "broker")) for hub in document.hubs],
     }
     if opts.is_json:
-        terminal.print_data(opts.format_data(row))
+        opts.print_json(row)
         return
     issued = tables.format_time(document.issued_at)
     terminal.print_data(f"fleet {document.fleet}, version {document.version}, {issued}")

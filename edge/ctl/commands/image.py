@@ -13,9 +13,8 @@ from edge import joinfile
 from edge.ctl.commands.image_flash import flash_image
 from edge.ctl.commands.image_machines import push_disk, qemu
 from edge.ctl.commands.image_run import run
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, open_fleet
+from edge.ctl.fleet.fleet import normalise_hub_url, open_fleet
 from edge.ctl.home import contexts
-from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import progress_bar, tables, terminal
 from edge.errors import ConfigError, EdgeError
@@ -170,7 +169,7 @@ def read_optional_file(path: Path | None, at_most: int) -> str:
 
 def normalise_hub_urls(hubs: tuple[str, ...]) -> tuple[str, ...]:
     """Return hub URLs in the form that join files use."""
-    return tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
+    return tuple(map(normalise_hub_url, hubs))
 
 
 def select_system(source: str, name: str | None, options: BuildOptions, recipes: Path) -> System:

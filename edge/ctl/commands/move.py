@@ -130,7 +130,7 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
 def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> None:
     why = (
         move_checks.immovable_reason(fleet, unit)
-        or move_checks.device_problem(fleet, fleet.nodes[fleet.current[unit[0]].node])
+        or move_checks.device_problem(fleet, fleet.device_of(unit[0]))
         or move_checks.target_problem(fleet, unit, fleet.nodes[target])
     )
     if why:

@@ -8,6 +8,7 @@ from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions
 from edge.ctl.output import findings, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
+from edge.names import deployment_of
 
 DEFAULT_SUBCOMMAND = "list"
 
@@ -91,7 +92,7 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
             fleet.snapshot.deployments(), caller, service
         )
         callers = ping.pick_source_replicas(
-            fleet.snapshot.replicas(ends[0].partition("/")[0]), ends[0]
+            fleet.snapshot.replicas(deployment_of(ends[0])), ends[0]
         )
         if not callers:
             raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")

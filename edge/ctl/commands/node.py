@@ -1,6 +1,5 @@
 """`edgectl node`: approves, labels, cordons, drains, reboots and revokes devices."""
 
-import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing
 
@@ -54,8 +53,8 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
             if _is_approved(fleet, device):
                 terminal.print_message(f"{device.name} is approved already")
                 continue
-            if _warn_if_suspicious(fleet, device) and sys.stdin.isatty():
-                click.confirm("Approve it anyway?", abort=True, err=True)
+            if _warn_if_suspicious(fleet, device):
+                terminal.confirm_or_abort("Approve it anyway?", is_yes=False)
             documents.append(fleet.next_device_approval(device))
         _submit(fleet, documents, lambda document: f"approved ({document.device})")
 
@@ -339,8 +338,7 @@ def _configured_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
 
     The others are skipped, because a label could send workloads to a device that nobody checked.
     """
-    _find(fleet, ())
-    every = approval.list_enrolled_devices(fleet.ledger)
+    every = fleet.snapshot.devices().values()
     at_site = tuple(device for device in every if device.site == site)
     if not at_site:
         known = join_truncated(sorted({device.site for device in every if device.site}))
@@ -375,7 +373,7 @@ def _is_approved_by_label(fleet: Fleet, device: EnrolledDevice) -> bool:
         return False
     if not _warn_if_suspicious(fleet, device):
         return True
-    if sys.stdin.isatty():
+    if terminal.is_interactive():
         return click.confirm("Approve it anyway?", abort=True, err=True)
     advice = f"if it is yours, run `edgectl node approve {device.name}`"
     terminal.print_message(f"{device.name} stays unapproved; {advice}")
@@ -392,7 +390,7 @@ def _is_approved(fleet: Fleet, device: EnrolledDevice) -> bool:
 
 def _warn_if_suspicious(fleet: Fleet, device: EnrolledDevice) -> bool:
     """Warn and return True if a device's join token may have leaked."""
-    why = approval.bulk_approval_blocker(device, fleet.ledger, fleet.store.first_seen, fleet.now())
+    why = fleet.bulk_approval_blocker(device)
     if why is not None:
         terminal.print_message(f"warning: {device.name} ({device.id}): {why}")
     return why is not None

@@ -1,6 +1,5 @@
 """`edgectl operator`: manages who may sign deployments, where and until when."""
 
-import sys
 import time
 from pathlib import Path
 
@@ -328,7 +327,7 @@ def _undo(
 
 
 def _confirm(question: str) -> bool:
-    return sys.stdin.isatty() and click.confirm(question, err=True)
+    return terminal.is_interactive() and terminal.confirm(question)
 
 
 @operator.command("list")

@@ -11,7 +11,7 @@ from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.ctl.deploy.loading import deployed_reading, images
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, compose_options, global_options
-from edge.ctl.output import terminal
+from edge.ctl.output import tables, terminal
 from edge.errors import ImageError
 from edge.manifest import Manifest
 from edge.model import Workload
@@ -76,7 +76,7 @@ def _push_from_device(opts: GlobalOptions, node: str) -> None:
         restored = device_copy.restore_images(fleet, node)
     if opts.is_json:
         fields = ("image", "architecture", "image_id")
-        opts.print_result([{key: getattr(e, key) for key in fields} for e in restored], "")
+        opts.print_json([tables.pick_fields(each, fields) for each in restored])
     elif not restored:
         terminal.print_message("nothing to push: the hub has the images of all current revisions")
 

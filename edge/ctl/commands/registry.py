@@ -221,7 +221,7 @@ def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAc
 
 def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
     """Return the login for a mirror; raise if the mirror rejects it."""
-    host = mirror.partition("/")[0]
+    host = registry_of(mirror)
     is_plain = host in fleet.context.insecure_registries
     anonymous = RegistryAccess(registry=host, is_plain=is_plain)
     login = registry_logins.decrypt_logins(fleet).get(host, anonymous)
@@ -312,5 +312,5 @@ def _password(*, from_stdin: bool) -> str:
 
 
 def _require_terminal(option: str) -> None:
-    if not sys.stdin.isatty():
+    if not terminal.is_interactive():
         raise ConfigError(f"cannot ask for the login: there is no terminal; use {option}")

@@ -17,9 +17,10 @@ from edge.ctl.options import (
     global_options,
 )
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.release import image_lookup, signing
 from edge.ctl.release.image_lookup import ReleaseImages
+from edge.ctl.remote import targets
 from edge.ctl.rollout import old_revisions
 from edge.ctl.rollout.current_revision import CurrentRevision, fetch_current
 from edge.ctl.waiting import watch
@@ -27,6 +28,7 @@ from edge.ctl.waiting.deploy import deploy_steps
 from edge.documents import Deployment, RestrictedKey
 from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
+from edge.names import deployment_of
 from edge.text_utils import join_truncated, replace_unprintable
 from edge.trust import grants, release_rules
 
@@ -74,7 +76,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
     if uploads and tag is None:
         raise click.UsageError("--upload needs a TAG for the image, such as the commit")
     with open_fleet(opts.context) as fleet:
-        current = _fetch_deployment(fleet, name.partition("/")[0])
+        current = _fetch_deployment(fleet, deployment_of(name))
         workloads = _select_workloads(current.newest, name, fleet.restricted_key)
         lookup = ReleaseImages(fleet)
         images = _new_images(current, _find_images(lookup, current, workloads, tag, uploads), tag)
@@ -94,7 +96,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
     if opts.is_json:
         changed = {workload: image.pinned for workload, image in images.items()}
         result = {"name": revision.name, "version": revision.version, "images": changed}
-        terminal.print_data(opts.format_data({**result, "replicas": replicas}))
+        opts.print_json({**result, "replicas": replicas})
     exit_if_changed(exit_code=check, is_changed=bool(images))
 
 
@@ -115,11 +117,7 @@ def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
 
 def _select_workloads(newest: Deployment, target: str, key: RestrictedKey | None) -> list[Workload]:
     """Return the workloads of ``target`` that the key may release; None stands for an operator."""
-    _, has_workload, name = target.partition("/")
-    named = [each for each in newest.workloads if not has_workload or each.name == name]
-    if not named:
-        known = join_truncated(each.name for each in newest.workloads)
-        raise not_found(f"cannot find workload {name!r} in {newest.name}, which has {known}")
+    named = targets.matching_workloads(newest, target)
     allowed = [each for each in named if each.deploy_keys]
     if key and key.role == "deploy":
         allowed = [each for each in allowed if key.name in each.deploy_keys]

@@ -58,7 +58,8 @@ def status(opts: GlobalOptions, name: str) -> None:
         view = replace(view, phase="rolling")
     if progress.is_active or progress.offline:
         lines += (f"{name}: {progress.summary}", *(f"  {line}" for line in progress.details))
-        lines += [f"→ {progress.advice}"] if progress.failed else []
+        if progress.failed:
+            lines.append(f"→ {progress.advice}")
     opts.print_result(view, "\n".join([*lines, *data_lines]))
 
 
@@ -150,7 +151,7 @@ def roll_back(
         confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True)
         submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
-        stopped = [each.name for each in deployed.workloads if overrides.is_stopped(each)]
+        stopped = overrides.stopped_workloads(deployed)
         if stopped and not outcome.has_staged_rollout(deployed):
             scale_down = ScaleDown(deployment=deployed, reduced=stopped)
             watch.wait_for_revision(fleet, [scale_down], timeout)

@@ -18,6 +18,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, targets
 from edge.errors import ConfigError
 from edge.model import MESSAGE_MAX
+from edge.names import deployment_of
 from edge.remote.bodies import RunJobRequest
 from edge.runs import history
 from edge.runs.history import JobRunRow
@@ -56,7 +57,10 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
     if again and message is not None:
         raise click.UsageError("--again reuses the input of the failed run: omit --in")
     payload = _read(message) if message is not None else None
-    failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
+    failed_run = ""
+    if again:
+        failed_run = job
+        job = failed_run.partition("@")[0]
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(job), calls=1)
         if failed_run:
@@ -134,7 +138,7 @@ def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
 
 
 def _events(fleet: Fleet, name: str) -> Iterable[Event]:
-    filters = {"kind": history.RUN_EVENT_KIND, "deployment": name.partition("/")[0]}
+    filters = {"kind": history.RUN_EVENT_KIND, "deployment": deployment_of(name)}
     filters = {key: value for key, value in filters.items() if value}
     after = "0"
     while batch := fleet.hub.events(after, about=filters).events:
@@ -144,4 +148,4 @@ def _events(fleet: Fleet, name: str) -> Iterable[Event]:
 
 def _matches(row: JobRunRow, name: str) -> bool:
     job = re.split("[@.~]", row.run)[0]
-    return name in {"", job, job.partition("/")[0]}
+    return name in {"", job, deployment_of(job)}

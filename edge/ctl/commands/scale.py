@@ -28,7 +28,8 @@ from edge.ctl.options import (
     yes_option,
 )
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import targets
 from edge.ctl.rollout import all_at_once, old_revisions, outcome
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
@@ -37,6 +38,7 @@ from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
+from edge.names import deployment_of
 from edge.text_utils import join_truncated
 
 TIMEOUT_OPTION = click.option(
@@ -141,7 +143,7 @@ def start(
 def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
     """Sign the changed revision, and wait until the devices have applied it."""
     with open_fleet(opts.context) as fleet:
-        newest = fleet.snapshot.require_deployment(request.target.partition("/")[0])
+        newest = fleet.snapshot.require_deployment(deployment_of(request.target))
         if newest not in fleet.permitted_deployments():
             problem = f"cannot {request.verb} {request.target}: it is outside your permission scope"
             raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
@@ -156,16 +158,16 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         status = watch.wait_for_revision(fleet, [scale_down], request.timeout)
         if request.is_stop:
             advice = f"`edgectl start {request.target}` starts it again"
-            is_resumable = any(map(overrides.is_stopped, _select_workloads(signed, request)))
+            is_resumable = any(
+                map(overrides.is_stopped, targets.matching_workloads(signed, request.target))
+            )
             terminal.print_message(f"{request.target}: stopped{f'; {advice}' * is_resumable}")
         else:
             steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced)
             status = watch.wait_for_revision(fleet, steps, request.timeout)  # a full timeout again
             _warn_of_missing_data(draft, status)
-    if opts.is_json:
-        rows = [tables.replica_to_json(row) for row in status.replicas]
-        result = {"name": signed.name, "version": signed.version, "replicas": rows}
-        terminal.print_data(opts.format_data(result))
+    rows = [tables.replica_to_json(row) for row in status.replicas]
+    opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
 
 
 def _reduced_workloads(before: Deployment, after: Deployment, request: ScaleRequest) -> set[str]:
@@ -173,7 +175,7 @@ def _reduced_workloads(before: Deployment, after: Deployment, request: ScaleRequ
     counts = {each.name: each.replicas for each in before.workloads}
     if request.verb == "start":
         return set()
-    selected = _select_workloads(after, request)
+    selected = targets.matching_workloads(after, request.target)
     names = {each.name for each in selected if each.replicas <= counts.get(each.name, 0)}
     return names | set(counts) if request.is_stop and request.target == after.name else names
 
@@ -211,18 +213,9 @@ def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest)
     return old_revisions.fetch_revision(fleet, newest, newest.fallback, fleet.hub.revisions(name))
 
 
-def _select_workloads(deployment: Deployment, request: ScaleRequest) -> Sequence[Workload]:
-    _, has_workload, name = request.target.partition("/")
-    selected = [each for each in deployment.workloads if not has_workload or each.name == name]
-    if not selected:
-        known = join_truncated(each.name for each in deployment.workloads)
-        raise not_found(f"cannot find workload {name!r} in {deployment.name}, which has {known}")
-    return selected
-
-
 def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
     """Return the revision with the requested change; raise if the result could not run."""
-    selected = _select_workloads(base, request)
+    selected = targets.matching_workloads(base, request.target)
     if request.verb == "scale":
         _check_scalable(base.name, selected, request)
     changed = {each.name: request.change(each) for each in selected}

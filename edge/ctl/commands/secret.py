@@ -293,18 +293,9 @@ def _rows(fleet: Fleet) -> list[dict[str, Any]]:
         {
             "name": name,
             "version": sealed.newest_secret_version(ledger.secrets.get(name, {})),
-            "nodes": _holders(fleet, name),
+            "nodes": sealed.devices_with_newest_version(ledger, name),
             "used": name in used,
         }
         for name in sorted(used | ledger.secrets.keys())
         if not access.is_login_secret_name(name)  # `edgectl registry list` has those
     ]
-
-
-def _holders(fleet: Fleet, name: str) -> list[str]:
-    """Return the devices that have the newest version of a secret."""
-    heads = fleet.ledger.secrets.get(name, {})
-    newest = sealed.newest_secret_version(heads)
-    members = fleet.ledger.members
-    current = (device for device, version in heads.items() if version >= newest)
-    return sorted(members[device].member.name for device in current if device in members)

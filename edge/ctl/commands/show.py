@@ -190,7 +190,7 @@ def _print_stopped(fleet: Fleet, name: str) -> None:
     """Print the stopped workloads of one deployment or of all, because they have no replicas."""
     ledger = fleet.snapshot.documents(f"deployment/{name}")
     for _, deployment in sorted(ledger.deployments.items()):
-        stopped = [each.name for each in deployment.workloads if overrides.is_stopped(each)]
+        stopped = overrides.stopped_workloads(deployment)
         if stopped and name in {"", deployment.name}:
             advice = f"run `edgectl start {deployment.name}` to resume"
             subject = ", ".join(f"{deployment.name}/{each}" for each in stopped)
@@ -219,7 +219,7 @@ def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, 
         "healthy": row.healthy if row else 0,
         "replicas": row.expected + row.unplaced if row else 0,
         "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
-        "stopped": [each.name for each in signed.workloads if overrides.is_stopped(each)],
+        "stopped": overrides.stopped_workloads(signed),
         "verified": True,
     }
 

@@ -12,10 +12,9 @@ from edge.api.nodes import VoucherRow
 from edge.ctl.commands.shared import join_file_output
 from edge.ctl.commands.shared.rotation_advice import print_rotation_advice
 from edge.ctl.fleet import approval, join_command
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
+from edge.ctl.fleet.fleet import Fleet, normalise_hub_url, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
-from edge.ctl.hub import http_client
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import node_not_found, not_found
@@ -104,7 +103,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
     With --replaces, the token admits one new device. That device inherits the name of the replaced
     device, and by default also its site and labels.
     """
-    addresses = tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
+    addresses = tuple(map(normalise_hub_url, hubs))
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
@@ -138,7 +137,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
         with join_file_output.provisional_join_file(file, text, voucher.id):
             fleet.submit_signed_documents([voucher], [join.voucher])
     until = tables.format_time(voucher.closes_at)
-    devices = pluralise(uses, "device")
+    devices = pluralise(voucher.uses, "device")
     terminal.print_message(f"token {voucher.id}: {devices} at {site}, until {until}")
     if file is None:
         join_file_output.print_join_file(text, voucher.id)

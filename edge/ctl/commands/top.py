@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 
 import click
+from msgspec.structs import asdict
 
 from edge.api.nodes import ReplicaRow
 from edge.ctl.commands import show
@@ -62,7 +63,7 @@ def top(
         if name:
             workload_view = ListCommand(
                 fetch=poller(lambda: _workloads(fleet, name)),
-                data=usage.usage_row_to_json,
+                data=asdict,
                 table=lambda rows: usage.format_workload_table(rows, now(), is_wide=is_wide),
                 key=("deployment", "workload", "node"),
             )
@@ -70,7 +71,7 @@ def top(
         else:
             device_view = ListCommand(
                 fetch=poller(lambda: map(usage.device_usage, hub.metrics(usage.DEVICE_METRICS))),
-                data=usage.usage_row_to_json,
+                data=asdict,
                 table=lambda rows: usage.format_device_table(rows, now(), is_wide=is_wide),
                 key=("node",),
             )

@@ -40,7 +40,8 @@ def select_devices(
         if is_done or (names and node.name not in names):
             continue
         if node.facts and node.facts.architecture != architecture:
-            left_out += [f"{node.name} is not {architecture}"] if names else []
+            if names:
+                left_out.append(f"{node.name} is not {architecture}")
         elif not node.reporting:
             left_out.append(f"{node.name} is offline")
         elif node.schema < OLD_SCHEMA:

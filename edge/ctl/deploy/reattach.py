@@ -153,7 +153,6 @@ def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:
     for other, held in draft.impact_input.others.items():
         if held.node == node:
             load.add(other, held.workload)
-    workloads = {each.name: each for each in deployment.workloads}
-    ask = placement.ask(deployment, workloads[workload_of(slot)])
+    ask = placement.ask(deployment, deployment.workloads_by_name[workload_of(slot)])
     why = placement.reason(ask, draft.impact_input.nodes[node], load)
     return why or f"other replicas of {deployment.name} need its ports or memory"

@@ -171,7 +171,7 @@ def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> str:
 def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
     """Return a snapshot of each site, with only the approved devices, which form its quorum."""
     running: dict[Slot, Held] = dict(inputs.others)
-    workloads = {replica.name: replica for replica in inputs.deployment.workloads}
+    workloads = inputs.deployment.workloads_by_name
     for slot, name in inputs.places.items():
         running[slot] = Held(node=name, workload=workloads[workload_of(slot)])
     nodes: dict[str, list[NodeView]] = {}

@@ -214,6 +214,11 @@ class Fleet(Struct, kw_only=True, dict=True):
         """Return whether no operator, current or former, has approved a device for any scope."""
         return approvals.is_never_approved(self.next_device_settings_version(device).approval_mark)
 
+    def bulk_approval_blocker(self, device: EnrolledDevice) -> str | None:
+        """Return why a device must be approved by name, or None."""
+        first_seen = self.store.first_seen
+        return approval.bulk_approval_blocker(device, self.ledger, first_seen, self.now())
+
     def next_device_approval(self, device: EnrolledDevice) -> Node:
         """Return the next version of a device's settings, which approves it for this operator."""
         version = self.store.next_document_version(f"node/{device.id}")
@@ -277,8 +282,8 @@ class Fleet(Struct, kw_only=True, dict=True):
 
     def _follow_hub_move(self, old: str, new: str) -> None:
         """Update the context when the hub's URL changes, unless the user set a custom URL."""
-        if new not in {"", old} and old and self.context.hub == _normalise_url(old):
-            self.context = structs.replace(self.context, hub=_normalise_url(new))
+        if new not in {"", old} and old and self.context.hub == normalise_hub_url(old):
+            self.context = structs.replace(self.context, hub=normalise_hub_url(new))
             if self.credential is None:
                 contexts.update(self.name, self.context)
 
@@ -416,7 +421,8 @@ def check_hub_supports_documents(drafts: Iterable[Document], hub: HubClient) -> 
         raise ConfigError(f"{problem}; upgrade edge-hub first")
 
 
-def _normalise_url(url: str) -> str:
+def normalise_hub_url(url: str) -> str:
+    """Return a hub's URL as contexts and join files store it, with its port."""
     return str(http_client.parse_address(url, port=DEFAULT_HUB_PORT))
 
 

@@ -11,6 +11,7 @@ from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub.api import HubClient
 from edge.documents import Control, Deployment, Secret, Tombstone
 from edge.errors import RequestError
+from edge.names import deployment_of
 from edge.trust import Refused, Verdict
 
 
@@ -23,7 +24,7 @@ def verify_after_catching_up(store: TrustStore, hub: HubClient, data: bytes, now
     document = documents.parse(signed.payload_type, signed.body)
     if not isinstance(document, Deployment | Tombstone | Secret | Control):
         return verdict
-    name = document.name.partition("/")[0]
+    name = deployment_of(document.name)
     head = store.ledger.head(f"deployment/{name}")
     # Secrets are fetched before their deployment, so its scope may not be known yet.
     may_have_moved = head.scope != document.scope if head else isinstance(document, Secret)

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from edge import units
 from edge.api.nodes import ReplicaRow
@@ -171,11 +171,6 @@ def format_workload_table(
         for row in rows
     )
     return tables.format_table((*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines)
-
-
-def usage_row_to_json(row: DeviceUsage | WorkloadUsage) -> dict[str, object]:
-    """Return a row for JSON output; metrics that were not reported are null."""
-    return structs.asdict(row)
 
 
 def _remark(row: DeviceUsage) -> str:

@@ -17,6 +17,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
 from edge.documents import Command, Member
 from edge.model import Value
+from edge.names import deployment_of
 from edge.remote import frames, handshake
 from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import KEY_BYTES, EphemeralKey
@@ -65,7 +66,7 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas to search for a name: those of the named deployment, or else all."""
-    return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
+    return fleet.hub.replicas(deployment_of(text)) or fleet.hub.replicas()
 
 
 def verify_enrolment(fleet: Fleet, node: str) -> Member:

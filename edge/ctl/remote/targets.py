@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterable
 from edge import names
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.documents import Deployment
+from edge.model import Workload
 from edge.text_utils import join_truncated
 
 ReplicaRows = tuple[ReplicaRow, ...]
@@ -41,3 +43,13 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
         problem = f"cannot choose a workload: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))
+
+
+def matching_workloads(deployment: Deployment, target: str) -> list[Workload]:
+    """Return the workloads that ``DEPLOYMENT[/WORKLOAD]`` names; raise if there is none."""
+    _, has_workload, name = target.partition("/")
+    selected = [each for each in deployment.workloads if not has_workload or each.name == name]
+    if not selected:
+        known = join_truncated(deployment.workloads_by_name)
+        raise not_found(f"cannot find workload {name!r} in {deployment.name}, which has {known}")
+    return selected

@@ -99,7 +99,7 @@ def describe_planned_action(
             same = f"with wave {rollout.wave} of {rollout.waves}"
             return f"{subject} will continue {forced if is_unproved else same}"
         case "promote" if rollout.stranded:
-            devices = format_blocked_devices(rollout)
+            devices = join_truncated(rollout.stranded)
             return f"{subject} will reach {devices} without waiting for health checks"
         case "promote" if rollout.phase == "promotable":
             old = f"revision {rollout.fallback} is kept for a while, then removed"
@@ -122,7 +122,7 @@ def describe_action_result(
         case "resume" if not is_unproved:
             return f"{subject} resumed"
         case "promote" if rollout.stranded:
-            return f"{subject} released to the blocked devices {format_blocked_devices(rollout)}"
+            return f"{subject} released to the blocked devices {join_truncated(rollout.stranded)}"
         case "resume" | "promote":
             return f"{subject} continues {_next(rollout)}"
         case "abort":
@@ -150,11 +150,6 @@ def last_wave_to_force_start(
         return carried
     stays_in_wave = bool(rollout.stranded and rollout.wave)
     return max(carried, (rollout.wave if stays_in_wave else _next_wave(rollout)) - 1)
-
-
-def format_blocked_devices(rollout: RolloutView) -> str:
-    """Format the names of devices that cannot update because no earlier wave confirms health."""
-    return join_truncated(rollout.stranded)
 
 
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:

@@ -40,7 +40,7 @@ def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
         return CurrentRevision(newest=newest, effective=newest)
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
     effective = newest
-    if rollout and rollout.phase in {"going-back", *rollout_status.ROLLED_BACK_PHASES}:
+    if rollout and rollout.phase in rollout_status.ROLLBACK_PHASES:
         rows = fleet.hub.revisions(newest.name)
         effective = old_revisions.fetch_revision(fleet, newest, newest.fallback, rows)
     return CurrentRevision(newest=newest, effective=effective, rollout=rollout)

@@ -198,12 +198,11 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     places = join_truncated(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
-    sources = {volume.source for workload in deployment.workloads for volume in workload.volumes}
-    volumes = sorted(source for source in sources if not source.startswith("/"))
+    named = sorted({name for each in deployment.workloads for name in volumes.named_volumes(each)})
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
         *([f"its secrets are removed from devices: {join_truncated(secrets)}"] if secrets else ()),
-        *([f"its volumes stay on the devices: {join_truncated(volumes)}"] if volumes else ()),
+        *([f"its volumes stay on the devices: {join_truncated(named)}"] if named else ()),
     )
 
 
@@ -236,7 +235,6 @@ def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> 
     deployment = deployments.get(row.deployment)
     if deployment is None:
         return "leaves this device: its deployment was deleted, or cannot be verified here"
-    for workload in deployment.workloads:
-        if workload.name == row.workload:
-            return DRAIN_MESSAGES[workload.failover]
+    if workload := deployment.workloads_by_name.get(row.workload):
+        return DRAIN_MESSAGES[workload.failover]
     return f"runs revision {row.revision}, and is drained by that revision's settings"

@@ -32,6 +32,10 @@ class PlacementSnapshot(Struct, frozen=True, kw_only=True):
         """Return the newest revision of a replica's deployment."""
         return self.ledger.deployments[deployment_of(slot)]
 
+    def device_of(self, slot: Slot) -> NodeView:
+        """Return the device that a replica is assigned to."""
+        return self.nodes[self.current[slot].node]
+
     def workloads(self, slots: Iterable[Slot]) -> tuple[Workload, ...]:
         """Return the workload of each of these replicas."""
         return tuple(self.current[slot].workload for slot in slots)
@@ -86,7 +90,7 @@ def plan_drain(
     staying = {}
     unconfirmed = set()
     for slot in tied:
-        source = fleet.nodes[fleet.current[slot].node]
+        source = fleet.device_of(slot)
         unit = replicas_sharing_data(fleet, slot)
         is_tried = data_moves.is_moved_by_device(source, fleet.workloads(unit))
         if not is_tried:
@@ -131,7 +135,7 @@ def replicas_sharing_data(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, .
 
 def has_data(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> bool:
     """Return whether replicas have data on their device, even if it has not reported it yet."""
-    source = fleet.nodes[fleet.current[unit[0]].node]
+    source = fleet.device_of(unit[0])
     return any(
         volumes.writable_mount_sources(workload) or volumes.data_on_node(source, slot, workload)
         for slot, workload in zip(unit, fleet.workloads(unit), strict=True)
@@ -171,7 +175,7 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
     """
     name = target.name
     deployment = fleet.deployment(unit[0])
-    source = fleet.nodes[fleet.current[unit[0]].node]
+    source = fleet.device_of(unit[0])
     if target.site != source.site:
         return f"{name} is at site {target.site}, and a move stays within site {source.site}"
     if target.scheduling != "active":
@@ -196,7 +200,7 @@ def _is_approved(fleet: PlacementSnapshot, slot: Slot, node: str) -> bool:
 
 def _has_approved_neighbour(fleet: PlacementSnapshot, slot: Slot) -> bool:
     """Return whether signed documents leave any target for a replica's data; no retry adds one."""
-    site = fleet.nodes[fleet.current[slot].node].site
+    site = fleet.device_of(slot).site
     active = (e for e in fleet.nodes.values() if e.site == site and e.scheduling == "active")
     return any(_is_approved(fleet, slot, each.name) for each in active)
 
@@ -221,7 +225,7 @@ def _scheduling_problem(
 
 def _missing_target_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
     """Return why no other device of their site can receive these replicas, or None if one can."""
-    source = fleet.nodes[fleet.current[unit[0]].node]
+    source = fleet.device_of(unit[0])
     problems = []
     for node in fleet.nodes.values():
         if node.site != source.site or node.name == source.name:

@@ -16,7 +16,7 @@ import msgspec
 
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.documents import Deployment
-from edge.names import Slot, replica_of
+from edge.names import replica_of
 from edge.rollout_status import (
     ROLLED_BACK_PHASES,
     diagnose_blocked_devices,
@@ -129,18 +129,9 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     ]
     has_queue = unproved and rollout.fallback and rollout.phase in {"rolling", "done"}
     queued = [each for each in online if has_queue and 0 < each.wanted < rollout.version]
-    return (*outdated_replicas(rollout), *starting, *queued)
-
-
-def outdated_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
-    """Return the replicas that are assigned the revision, but run an older one on an online device.
-
-    A replica that waits for its maintenance window is not assigned the revision yet. A device on
-    which the revision failed is reported as a failure instead.
-    """
-    failed = {each.node for each in failed_replicas(rollout)}
-    online = (each for each in rollout.units if each.online and each.node not in failed)
-    return tuple(each for each in online if 0 < each.version < each.wanted == rollout.version)
+    # A replica that waits for its maintenance window is not assigned the revision yet.
+    outdated = [each for each in online if 0 < each.version < each.wanted == rollout.version]
+    return (*outdated, *starting, *queued)
 
 
 def _healthy_count(rollout: RolloutView) -> int:
@@ -222,4 +213,4 @@ def _why(rollout: RolloutView, otherwise: str) -> str:
         return reason
     first = unnamed[0]
     detail = f": {first.reason}" if first.reason else ""
-    return f"{reason} ({replica_of(Slot(first.slot))} on {first.node}{detail})"
+    return f"{reason} ({replica_of(first.slot)} on {first.node}{detail})"

@@ -13,11 +13,10 @@ from edge import units
 from edge.api.deployments import Revision
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
-from edge.ctl.rollout import control
 from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
-from edge.names import Slot, replica_of
+from edge.names import replica_of
 from edge.rollout import strategies
-from edge.rollout_status import is_paused_by_operator
+from edge.rollout_status import ROLLBACK_PHASES, is_paused_by_operator
 from edge.text_utils import join_truncated
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
@@ -31,7 +30,6 @@ PHASE_LABELS: Mapping[str, str] = {
     "failed": "failed, rolled back",
     "aborted": "aborted, rolled back",
 }
-ROLLBACK_PHASES = frozenset({"going-back", "failed", "aborted"})
 IMAGES_DOC_PATH = "docs/guides/common-images.md"
 """The manual page with tested settings for popular images."""
 
@@ -122,7 +120,7 @@ def blocked_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     if not rollout.stranded:
         return ()
     action = "abort" if rollout.phase in ROLLBACK_PHASES else "promote"
-    names = control.format_blocked_devices(rollout)
+    names = join_truncated(rollout.stranded)
     command = f"edgectl rollout {action} {rollout.name}"
     return (f"no healthy device is left to unblock {names}: run `{command}`",)
 
@@ -284,7 +282,7 @@ def _format_replica(rollout: RolloutView, unit: RolloutReplicaView) -> str:
 
 def _label(unit: RolloutReplicaView) -> str:
     place = f" on {unit.node}" if unit.node else ""
-    return f"{replica_of(Slot(unit.slot))}{place}"
+    return f"{replica_of(unit.slot)}{place}"
 
 
 def _indented(lines: Iterable[str]) -> tuple[str, ...]:

@@ -80,9 +80,7 @@ def _approve_new_devices(
     """
     offered = []
     for device in devices:
-        seen = fleet.store.first_seen
-        now = fleet.now()
-        why = approval.bulk_approval_blocker(device, fleet.ledger, seen, now)
+        why = fleet.bulk_approval_blocker(device)
         if why is None:
             offered.append(device)
         elif device.node is None:

@@ -195,8 +195,7 @@ class SecretEligibility(Struct, kw_only=True):
         scope = fleet.local_operator.scope
         if not authority.scope_covers_device(scope, device.site, device.labels):
             return "the device is outside your permission scope, and no other operator approved it"
-        seen = fleet.store.first_seen
-        why = approval.bulk_approval_blocker(device, fleet.ledger, seen, fleet.now())
+        why = fleet.bulk_approval_blocker(device)
         return f"{why}; {_approve_advice(device)}" if why else None
 
     def _non_members(self, deployment: Deployment, name: str) -> list[str]:

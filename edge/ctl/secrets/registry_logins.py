@@ -152,11 +152,8 @@ def replace_registry_login(
 
 def devices_with_login(fleet: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
-    heads = fleet.ledger.secrets.get(access.login_secret_name(registry), {})
-    newest = sealed.newest_secret_version(heads)
-    members = fleet.ledger.members
-    holders = (each for each, version in heads.items() if each in members and version >= newest)
-    return tuple(sorted(members[each].member.name for each in holders))
+    name = access.login_secret_name(registry)
+    return tuple(sealed.devices_with_newest_version(fleet.ledger, name))
 
 
 def _devices(

@@ -112,6 +112,14 @@ def newest_secret_version(heads: Mapping[str, int]) -> int:
     return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
 
 
+def devices_with_newest_version(ledger: Ledger, name: str) -> list[str]:
+    """Return the sorted names of the devices that have the newest version of a secret."""
+    heads = ledger.secrets.get(name, {})
+    newest = newest_secret_version(heads)
+    current = (recipient for recipient, version in heads.items() if version >= newest)
+    return sorted(ledger.members[each].member.name for each in current if each in ledger.members)
+
+
 def _seal(value: PlainSecret, recipient: str, key: str, signer: Signer, now: float) -> Secret:
     inside = SecretValue(
         fleet=value.fleet,

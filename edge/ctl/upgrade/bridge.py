@@ -26,7 +26,8 @@ from edge.ctl.waiting.operation import Precondition
 from edge.errors import EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import CopyVolumeRequest, RunJobRequest, VolumeRequest
-from edge.rollout.shapes import WHOLE, Limit
+from edge.rollout import waves
+from edge.rollout.shapes import Limit
 from edge.text_utils import sanitise_output
 from edge.units import MIB
 from edge.upgrades.bridge import BridgeOrder
@@ -84,7 +85,7 @@ class Bridge(Struct, kw_only=True):
     def run(self, devices: Sequence[NodeRow], image: str, limit: Limit) -> None:
         """Bridge one device first, and then batches within ``limit``; raise after a failure."""
         self._deploy(image, {each.site for each in devices})
-        size = max(1, limit.count, limit.share * len(devices) // WHOLE)
+        size = max(1, waves.allowed(limit, len(devices)))
         while devices and not self.failures:
             batch = next_batch(devices, size if self.committed else 1)
             devices = [each for each in devices if each not in batch]
@@ -220,8 +221,10 @@ class Bridge(Struct, kw_only=True):
             while (piece := stream.take()) is not None:
                 if piece[:1] == exec_stream.EXIT:
                     code = exec_stream.decode_exit_code(piece[1:])
-                output += piece[1:] if piece[:1] == exec_stream.STDOUT else b""
-                errors += piece[1:] if piece[:1] == exec_stream.STDERR else b""
+                elif piece[:1] == exec_stream.STDOUT:
+                    output += piece[1:]
+                elif piece[:1] == exec_stream.STDERR:
+                    errors += piece[1:]
         return code, (output + errors if code else output).decode(errors="replace")
 
 

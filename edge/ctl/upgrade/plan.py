@@ -15,7 +15,7 @@ from edge.services import policy
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_duration, format_size
 from edge.upgrades import deadlines, releases
-from edge.upgrades.releases import PACKAGE_SYSTEM, version_key
+from edge.upgrades.releases import version_key
 
 ARCHITECTURES = ("amd64", "arm64")
 SLOW_RESTART = 30.0
@@ -207,18 +207,20 @@ def format_plan(plan: UpgradePlan) -> list[str]:
     """Return the preview as lines for people."""
     lines = [f"upgrade {plan.target}:" if plan.is_changed else "no release has changed:"]
     for each in plan.releases:
-        effect = "reboots" if each.system != PACKAGE_SYSTEM else "edge-node restarts"
+        effect = "reboots" if each.reboots else "edge-node restarts"
         change = f"{pluralise(len(each.devices), 'device')}, Tutti "
         build = f" (release {each.release[:19]})" if each.version in each.from_versions else ""
         change += f"{join_truncated(each.from_versions)} → {each.version}{build}, "
         change += f"about {format_size(each.download_bytes)} to download, {effect}"
         summary = change if each.devices else "up to date"
         lines.append(f"  {each.system} ({each.architecture}): {summary}")
-        lines += [f"    changed packages: {join_truncated(each.packages)}"] if each.packages else []
+        if each.packages:
+            lines.append(f"    changed packages: {join_truncated(each.packages)}")
         if any(version_key(old) > version_key(each.version) for old in each.from_versions):
             lines.append(f"warning: {each.version} is a downgrade for devices of {each.system}")
         lines += [f"warning: devices of {each.system} will lose {lost}" for lost in each.loses]
-    lines += [f"  first wave: {join_truncated(plan.first_wave)}"] if plan.first_wave else []
+    if plan.first_wave:
+        lines.append(f"  first wave: {join_truncated(plan.first_wave)}")
     for impact in plan.impacts:
         effect = {
             "data": f"{impact.subject} has data, so it is down",
@@ -231,7 +233,8 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         risk = f"{names} (strict) will restart if edge-node takes longer to start than its lease"
         lines.append(f'warning: {risk}; set lease = "{SLOW_RESTART:g}s" to avoid that')
     offline = join_truncated(plan.offline)
-    lines += [f"  offline, will upgrade later: {offline}"] if offline else []
+    if offline:
+        lines.append(f"  offline, will upgrade later: {offline}")
     return [
         *lines,
         *format_limited_rollback(plan.limited_rollback),

@@ -34,7 +34,8 @@ def format_progress(progress: UpgradeProgress) -> list[str]:
         counts = f"{wave.committed}/{wave.devices} committed" + (
             "" if wave.is_open else ", not open"
         )
-        lines += [f"wave {number} of {len(progress.waves)}: {counts}"] if wave.devices else []
+        if wave.devices:
+            lines.append(f"wave {number} of {len(progress.waves)}: {counts}")
     names = defaultdict[str, list[str]](list)
     for device in progress.devices:
         is_queued = device.state == UpgradeState.PENDING and device.wave > progress.wave

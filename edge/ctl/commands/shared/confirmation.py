@@ -1,7 +1,5 @@
 """Shows a planned deploy, and asks the user to confirm it."""
 
-import sys
-
 import click
 
 from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
@@ -25,7 +23,7 @@ def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -
     nodes = join_truncated(sorted({each.node for each in changes}))
     left = join_truncated(sorted({each.before for each in changes if each.before}))
     behind = f", and leave its data on {left} behind" if left else ""
-    if is_yes or sys.stdin.isatty():
+    if is_yes or terminal.is_interactive():
         terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
         return
     problem = f"cannot deploy {name} without confirmation: it would keep its data on {nodes}"
@@ -57,7 +55,7 @@ def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = Fals
 
     ``is_shown`` always prints the whole preview, for commands that have no manifest.
     """
-    is_asked = draft.plan.is_new_version and not is_yes and sys.stdin.isatty()
+    is_asked = draft.plan.is_new_version and not is_yes and terminal.is_interactive()
     if is_asked or is_shown:
         for line in plan_text.format_plan(draft.plan).splitlines():
             terminal.print_message(line)

@@ -5,7 +5,6 @@ import posixpath
 from msgspec.structs import replace
 
 from edge import secret_files
-from edge.ctl.compose.service import syntax
 from edge.ctl.deploy.fitting import kept_volumes
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.envelope import PAYLOAD_MAX
@@ -30,8 +29,8 @@ def without_archives(request: DeployRequest, reason: str) -> DeployRequest:
             workload = secret_files.without_seed(workload, volume)
         for target, mount in original.mounts.items():
             if mount.folder and mount.folder.archive:
-                name = syntax.to_manifest_name(mount.source) or "folder"
-                name = syntax.to_manifest_name(f"{name}-folder") if name in taken else name
+                preferred, alternative = kept_volumes.volume_names(mount.source)
+                name = alternative if preferred in taken else preferred
                 path = posixpath.normpath(posixpath.join(request.project_folder, mount.source))
                 local[name] = LocalFolder(path, problem, is_read_only=True)
                 workload = _with_volume(workload, Volume(source=name, target=target))

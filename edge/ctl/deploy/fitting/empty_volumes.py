@@ -3,7 +3,6 @@
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
-from edge.ctl.output.exits import CommandExit
 from edge.errors import EdgeError
 
 
@@ -20,7 +19,7 @@ def is_empty_everywhere(fleet: Fleet, rows: FleetStatus, deployment: str, volume
         return False
     try:
         listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
-    except (CommandExit, EdgeError):
+    except EdgeError:
         return False
     sizes = {each.size for each in listing.volumes if (each.deployment, each.volume) == key}
     return not listing.unheard and sizes == {0}

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.deploy.fitting import steps
 from edge.ctl.deploy.loading.request import DeployRequest
-from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.model import Workload
@@ -40,16 +39,11 @@ def with_host_labels(
     named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
     if not named or fleet.local_operator.scope.name:
         return rows
-    devices = fleet.snapshot.devices()  # this adds to `first_seen`
-    seen = fleet.store.first_seen
-    now = fleet.now()
     labels = dict(rows.labels)
-    for device in devices.values():
+    for device in fleet.snapshot.devices().values():
         if device.name not in named or NODE_LABEL in device.labels:
             continue
-        if device.node is not None or (
-            can_approve and not approval.bulk_approval_blocker(device, fleet.ledger, seen, now)
-        ):
+        if device.node is not None or (can_approve and not fleet.bulk_approval_blocker(device)):
             labels[device.name] = {NODE_LABEL: device.name, **labels.get(device.name, {})}
     return replace(rows, labels=labels)
 

@@ -28,7 +28,7 @@ def keep_volumes(
     for original in workloads:
         workload = original
         for target, mount in original.mounts.items():
-            names = [e for e in _volume_names(mount.source) if (e, target) in mounted]
+            names = [e for e in volume_names(mount.source) if (e, target) in mounted]
             if mount.folder is None or not names or names[0] not in writable:
                 continue
             if is_empty and is_empty(names[0]):
@@ -47,7 +47,7 @@ def keep_volumes(
     return tuple(kept), tuple(warnings)
 
 
-def _volume_names(folder: str) -> tuple[str, str]:
+def volume_names(folder: str) -> tuple[str, str]:
     """Return the names that `edge.ctl.compose.service.folders` can give a folder's volume."""
     name = syntax.to_manifest_name(folder) or "folder"
     return name, syntax.to_manifest_name(f"{name}-folder")

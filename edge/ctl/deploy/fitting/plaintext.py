@@ -52,7 +52,7 @@ def fall_back_to_plaintext_secrets(
 
     Returns the resulting workloads and secrets, and warnings for the user.
     """
-    earlier = {each.name: each for each in before.workloads} if before else {}
+    earlier = before.workloads_by_name if before else {}
     content, warnings = _without_undeliverable_seeds(content, earlier, targets)
     optional = content.optional_secrets
     movable = {w.name: _new_secrets(w, optional, earlier.get(w.name)) for w in content.workloads}
@@ -106,8 +106,10 @@ def _without_undeliverable_seeds(
     warnings = [
         f"cannot seed volume {v}, which has secret files: {e}" for v, e in obstacles.items()
     ]
-    content = replace(content, local_folders=local)
-    return replace(content, workloads=workloads, optional_secrets=optional - seeded), warnings
+    content = replace(
+        content, workloads=workloads, optional_secrets=optional - seeded, local_folders=local
+    )
+    return content, warnings
 
 
 def _without_secrets(workload: Workload, names: Collection[str]) -> Workload:

@@ -33,7 +33,7 @@ def with_released_images(fleet: Fleet, request: DeployRequest) -> StepResult:
 def _fetch_running_unverified(fleet: Fleet, newest: Deployment) -> Deployment:
     """Return the newest revision, or its rollback target if it was rolled back."""
     rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name) if newest.fallback else None
-    if rollout is None or rollout.phase not in {"going-back", *rollout_status.ROLLED_BACK_PHASES}:
+    if rollout is None or rollout.phase not in rollout_status.ROLLBACK_PHASES:
         return newest
     if running := old_revisions.fetch_unverified_revision(fleet, newest.name, newest.fallback):
         return running

@@ -67,7 +67,7 @@ def fit_compose_defaults(
     state = compose_fitting.FleetState(
         nodes=device_rows.with_extra_labels(views, rows.labels),
         scope=handover.scope_limits(fleet),
-        before={each.name: each for each in before.workloads} if before else {},
+        before=before.workloads_by_name if before else {},
         image_volumes=images.volumes_by_workload(
             fleet, request.workloads, request.declared_volumes
         ),

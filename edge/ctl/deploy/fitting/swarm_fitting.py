@@ -14,7 +14,7 @@ from edge.ctl.deploy.fitting.compose_fitting import FleetState, collect_warnings
 from edge.documents import Deployment
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Port, Workload
-from edge.placement import ports
+from edge.placement import ports, volumes
 from edge.text_utils import join_truncated
 
 SITE_PORTS_SCHEMA = 6  # `edge.model.Workload.publish`
@@ -30,10 +30,9 @@ def fit_placements(
     """Return the workloads to deploy, and a warning for each setting that was dropped."""
     fitted = []
     for original in workloads:
-        workload = original
         placement = placements.get(original.name, SwarmPlacement())
         group = workloads if is_together else (original,)
-        workload, warnings = _fit_labels(workload, placement, fleet, _data_devices(group, fleet))
+        workload, warnings = _fit_labels(original, placement, fleet, _data_devices(group, fleet))
         for step in (_fit_global_mode, _fit_failover, _fit_routing_mesh, _fit_replicas):
             workload, warning = step(workload, placement, fleet)
             warnings.append(warning)
@@ -54,8 +53,7 @@ def site_ports(deployments: Iterable[Deployment]) -> list[tuple[str, Port]]:
 
 def _uses_data(workload: Workload, fleet: FleetState) -> bool:
     """Return whether a workload stores data on its device, or reads a named volume there."""
-    has_named_volume = any(not each.source.startswith("/") for each in workload.volumes)
-    return has_named_volume or fleet.has_data(workload)
+    return bool(volumes.named_volumes(workload)) or fleet.has_data(workload)
 
 
 def _data_devices(group: Sequence[Workload], fleet: FleetState) -> set[str]:

@@ -232,15 +232,7 @@ class ManifestImages:
     ) -> tuple[Workload, ...]:
         """Add the image's `EXPOSE` ports to each workload whose ``serves`` lists ``exposed``."""
         wanted = {each.name for each in self._manifest.workloads if each.is_exposed}
-        ids = {
-            each.name: next(
-                platform.image_id
-                for platform in (each.disk or each.image).platforms
-                if not platforms.lacks_image_id(platform)
-            )
-            for each in workloads
-            if each.name in wanted
-        }
+        ids = {e.name: first_image_id(e.disk or e.image) for e in workloads if e.name in wanted}
         pairs = {((e.disk or e.image).reference, ids[e.name]) for e in workloads if e.name in ids}
         exposed = self._resolver.exposed_ports(pairs, logins) if pairs else {}
         return tuple(

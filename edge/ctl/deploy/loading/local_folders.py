@@ -12,6 +12,7 @@ from edge.ctl.home.protected_files import ProtectedFiles
 from edge.errors import ConfigError
 from edge.folders import GIT_FOLDER, FolderContents
 from edge.model.folders import Folder, FolderEntry
+from edge.text_utils import pluralise
 from edge.units import MIB, format_size
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
@@ -118,7 +119,7 @@ def _describe_size(top: Path) -> str:
         return "it has too many subfolders or links"
     largest = max(sizes, key=sizes.__getitem__)
     return (
-        f"it has {format_size(sum(sizes.values()))} in {len(sizes)} file{'s' * (len(sizes) > 1)}, "
+        f"it has {format_size(sum(sizes.values()))} in {pluralise(len(sizes), 'file')}, "
         f"and the largest is {str(largest.relative_to(top))!r} ({format_size(sizes[largest])})"
     )
 

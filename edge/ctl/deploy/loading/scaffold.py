@@ -106,7 +106,8 @@ def format_scaffold(scaffold: Scaffold) -> str:
         f"[workload.{scaffold.workload}]",
     ]
     for key, value in scaffold.settings.items():
-        lines += [f"# {COMMENTS[key]}"] if key in COMMENTS else []
+        if key in COMMENTS:
+            lines.append(f"# {COMMENTS[key]}")
         if isinstance(value, Mapping):  # on one line, for editors that know only TOML 1.0
             lines.append(f"{key} = {toml.format_value(value)}")
         else:

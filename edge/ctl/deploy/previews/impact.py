@@ -112,8 +112,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def old_workloads(self) -> Mapping[str, Workload]:
-        workloads = self.before.workloads if self.before else ()
-        return {each.name: each for each in workloads}
+        return self.before.workloads_by_name if self.before else {}
 
     def running_workload(self, change: ReplicaChange) -> Workload | None:
         """Return the workload definition that a replica runs before the deploy."""
@@ -121,7 +120,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def new_workloads(self) -> Mapping[str, Workload]:
-        return {each.name: each for each in self.after.workloads}
+        return self.after.workloads_by_name
 
 
 def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:

@@ -118,9 +118,8 @@ def make_deploy_plan(
     ``where`` maps each replica ID to its current device. ``runs`` has the workloads of the replicas
     that rolled back from the previous revision.
     """
-    old = {each.name: each for each in before.workloads} if before else {}
+    old = before.workloads_by_name if before else {}
     current = {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where}
-    earlier = {name: set(manifest.weakenings(each)) for name, each in old.items()}
     return DeployPlan(
         name=after.name,
         version=after.version,
@@ -129,7 +128,7 @@ def make_deploy_plan(
         unplaced=tuple(map(placement.explain, placed.unplaced + placed.unmatched)),
         hopeless=_unschedulable_workloads(after, placed),
         weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
-        new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
+        new_weakenings=_new_weakenings(old.values(), after.workloads),
         notes=_grouped_by_text(after.workloads, lambda each: _notes(after, each)),
         parts=revision_diff.diff_revisions(
             overrides.without_records(before) if before else None, overrides.without_records(after)
@@ -150,13 +149,12 @@ def without_compose_defaults(
 ) -> DeployPlan:
     """Replace the security warnings about the defaults of Compose services with one note."""
     old = map(privileges.without_defaults, before.workloads if before else ())
-    earlier = {each.name: set(manifest.weakenings(each)) for each in old}
     new = tuple(map(privileges.without_defaults, after.workloads))
     has_defaults = any(each.security.root_capabilities for each in after.workloads)
     return msgspec.structs.replace(
         plan,
         weakenings=_grouped_by_text(new, manifest.weakenings),
-        new_weakenings=_grouped_by_text(new, lambda each: _new_weakenings(each, earlier)),
+        new_weakenings=_new_weakenings(old, new),
         notes=(*plan.notes, privileges.DEFAULTS_NOTE) if has_defaults else plan.notes,
     )
 
@@ -167,7 +165,7 @@ def _changes(
     placed: Placement,
     where: Mapping[Slot, NodeName],
 ) -> Iterable[ReplicaChange]:
-    new = {each.name: each for each in after.workloads}
+    new = after.workloads_by_name
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
         name = workload_of(slot)
@@ -199,7 +197,7 @@ def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:
 def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
     running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
-    wanted = (each.name for each in after.workloads if each.every or each.replicas)
+    wanted = (each.name for each in after.workloads if overrides.is_active(each))
     return tuple(name for name in wanted if name not in running)
 
 
@@ -208,10 +206,15 @@ def _notes(deployment: Deployment, workload: Workload) -> tuple[str, ...]:
     return manifest.notes(workload, is_replicated=owner is not None)
 
 
-def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tuple[str, ...]:
-    """Return the security warnings that the workload did not have before."""
-    known = earlier.get(workload.name, set())
-    return tuple(each for each in manifest.weakenings(workload) if each not in known)
+def _new_weakenings(old: Iterable[Workload], new: Iterable[Workload]) -> tuple[str, ...]:
+    """Return the security warnings that the workloads did not have before."""
+    earlier = {each.name: manifest.weakenings(each) for each in old}
+
+    def added(workload: Workload) -> tuple[str, ...]:
+        known = earlier.get(workload.name, ())
+        return tuple(each for each in manifest.weakenings(workload) if each not in known)
+
+    return _grouped_by_text(new, added)
 
 
 def _grouped_by_text(

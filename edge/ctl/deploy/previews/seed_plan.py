@@ -121,7 +121,7 @@ def _unsent_folder_refusal(
 
 def _replaces_sent_folder(inputs: ImpactInput, volume: str, source: LocalFolder) -> bool:
     """Return whether the current revision mounts a signed folder that becomes this volume."""
-    before = inputs.before.workloads if inputs.before else ()
+    before = inputs.old_workloads.values()
     sent = {
         (each.name, target): mount.source
         for each in before
@@ -141,7 +141,7 @@ def _seed_digests_by_device(
 ) -> dict[str, str | None]:
     """Return, for each device that will mount a volume, its seed's digest; None if it is new."""
     users = {each.name for each in inputs.after.workloads if volume in volumes.named_volumes(each)}
-    before = inputs.before.workloads if inputs.before else ()
+    before = inputs.old_workloads.values()
     earlier = volumes.seeds_by_volume(before).get(volume)
     old_users = {each.name for each in before if volume in volumes.named_volumes(each)}
     old_nodes = {each.before for each in plan.changes if each.workload in old_users}

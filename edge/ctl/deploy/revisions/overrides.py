@@ -30,6 +30,11 @@ def is_stopped(workload: Workload) -> bool:
     )
 
 
+def stopped_workloads(deployment: Deployment) -> list[str]:
+    """Return the names of the workloads that a command has stopped."""
+    return [each.name for each in deployment.workloads if is_stopped(each)]
+
+
 def stop_workload(workload: Workload) -> Workload:
     """Return the workload without replicas; an inactive workload is returned unchanged."""
     if not is_active(workload):
@@ -70,7 +75,7 @@ def without_overrides(workload: Workload) -> Workload:
 
 def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[Workload, ...]:
     """Return the workloads with the overrides of the current revision instead of their own."""
-    by_name = {each.name: each for each in current.workloads}
+    by_name = current.workloads_by_name
     is_all_stopped = not has_replicas(current) and any(map(is_stopped, current.workloads))
     result = []
     for workload in workloads:
@@ -130,7 +135,7 @@ def replaced_override_warnings(before: Deployment | None, after: Deployment) -> 
     """Yield a warning for each override that deploying a file ends."""
     if before is None:
         return
-    new = {each.name: each for each in after.workloads}
+    new = after.workloads_by_name
     for old in before.workloads:
         if (override := describe_override(old)) and old.name in new:
             restored = describe_replicas(new[old.name])

@@ -28,7 +28,7 @@ class BlueGreenConflict(NamedTuple):
 
 def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenConflict | None:
     """Return the first host port that both revisions publish, if any."""
-    before = {each.name: each for each in old.workloads}
+    before = old.workloads_by_name
     for workload in new.workloads:
         previous = before.get(workload.name)
         if previous is not None and replacement.can_keep_container(previous, workload):

@@ -89,7 +89,7 @@ def workloads_to_restore(
 
 def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Iterator[str]:
     """Yield a warning for each workload that an undo stops, or that has or had an override."""
-    current = {each.name: each for each in newest.workloads}
+    current = newest.workloads_by_name
     for new in restored:
         old = current.get(new.name, new)
         before, after = map(overrides.describe_replicas, (old, new))

@@ -76,7 +76,8 @@ def replacement_warnings(before: Deployment, after: Deployment) -> Iterator[str]
 
 
 def _changed_workloads(before: Deployment, after: Deployment) -> set[str]:
-    old, new = ({each.name: each for each in revision.workloads} for revision in (before, after))
+    old = before.workloads_by_name
+    new = after.workloads_by_name
     return (old.keys() ^ new.keys()) | {
         name
         for name in old.keys() & new.keys()

@@ -25,7 +25,7 @@ from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout.waves import lot
 from edge.rollout_status import (
-    ROLLED_BACK_PHASES,
+    ROLLBACK_PHASES,
 )
 
 MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
@@ -93,7 +93,7 @@ def rollback_target(
         return 0
     if not before.fallback:
         return before.version
-    is_rolled_back = status is not None and status.phase in {"going-back", *ROLLED_BACK_PHASES}
+    is_rolled_back = status is not None and status.phase in ROLLBACK_PHASES
     if is_rolled_back or awaits_promotion(before, control):
         return before.fallback
     healthy = Counter(row.revision for row in rows if row.deployment == before.name and row.healthy)

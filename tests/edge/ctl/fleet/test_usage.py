@@ -49,7 +49,7 @@ def test_shows_dashes_and_a_reason_for_missing_metrics():
     line = usage.format_device_table(rows, NOW).splitlines()[1]
     expected = "n1 shop - - - - - - - offline, no metrics reported yet"
     assert " ".join(line.split()) == expected
-    assert usage.usage_row_to_json(rows[0])["cpu_percent"] is None
+    assert rows[0].cpu_percent is None
 
 
 def test_sorts_by_pressure_with_missing_metrics_last():

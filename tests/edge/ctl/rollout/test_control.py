@@ -75,7 +75,7 @@ def test_promote_for_stranded_devices_opens_no_further_wave():
         == "web: revision 2 released to the blocked devices n2, n3"
     )
     many = rollout_view(stranded=tuple(f"n{n}" for n in range(9)))
-    assert control.format_blocked_devices(many) == "n0, n1, n2 and 6 more"
+    assert "n0, n1, n2 and 6 more" in control.describe_planned_action(many, "promote")
 
 
 @pytest.mark.parametrize("action", ["pause", "resume", "abort"])
