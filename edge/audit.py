@@ -14,7 +14,7 @@ from edge import decoding, documents, envelope
 from edge.documents import Document, Secret
 from edge.errors import WireError
 from edge.model import Value
-from edge.names import Counter, Name, Seconds, Short, is_name
+from edge.names import Counter, Name, Seconds, Short, deployment_of, is_name
 from edge.sealing import Signer
 
 RECORD_TYPE = f"{envelope.TYPE_PREFIX}audit-record.v1+json"
@@ -125,5 +125,5 @@ def stream_deployment(stream: str) -> str:
 
 
 def _deployment_prefix(path: str) -> str:
-    name = path.partition("/")[0]
+    name = deployment_of(path)
     return name if is_name(name) else ""  # a registry login is a secret of no deployment

@@ -97,8 +97,7 @@ def move_request(workload: Workload, slot: str) -> tuple[NodeName, int] | None:
 def without_move_requests(workload: Workload) -> Workload:
     """Return a workload without its replica move markers, so that no move is repeated."""
     prefixes = (REPLICA_MOVE_LABEL_PREFIX, MOVE_LABEL_PREFIX)
-    others = {key: value for key, value in workload.prefer.items() if not key.startswith(prefixes)}
-    return replace(workload, prefer=others)
+    return without_labels(workload, *(key for key in workload.prefer if key.startswith(prefixes)))
 
 
 def with_drain_labels(

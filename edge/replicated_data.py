@@ -144,8 +144,8 @@ def recovery_advice(
         return replicated.find_recovery(reports, slot, names)
     # Without replication, each replica has its own volume of that name.
     moved = [each for each in reports if slot in each.status.slots]
-    own = (each for each in deployment.workloads if each.name == workload_of(slot))
-    mounted = {name for each in own for name in volumes.named_volumes(each)}
+    workload = deployment.workloads_by_name.get(workload_of(slot))
+    mounted = volumes.named_volumes(workload) if workload else frozenset()
     recovery = replicated.find_recovery(moved, slot, mounted)
     return recovery if recovery and recovery.command and any(e.is_original for e in moved) else None
 
@@ -155,11 +155,8 @@ def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:
     deployment = deployments.get(deployment_of(slot))
     if deployment is None:
         return False
-    return any(
-        each.replicate and replicating_workload(deployment, each) is each
-        for each in deployment.workloads
-        if each.name == workload_of(slot)
-    )
+    workload = deployment.workloads_by_name.get(workload_of(slot))
+    return workload is not None and replicating_workload(deployment, workload) is workload
 
 
 def _current_copies(status: DataStatus, device: DeviceData) -> tuple[CopyStatus, ...]:

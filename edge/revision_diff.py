@@ -17,7 +17,6 @@ from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, Volume, Wo
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import join_truncated, pluralise
-from edge.units import format_exact_duration
 
 DiffKind = Literal["added", "removed", "changed"]
 DIGEST_CHARS_SHOWN = 12  # enough to compare by eye
@@ -156,15 +155,19 @@ def format_ulimit(value: Ulimit) -> str:
 def format_wave(value: Wave) -> str:
     """Format a rollout wave: its named devices, then its percentage."""
     names = join_truncated(value.nodes)
-    share = f"{units.format_number(value.share * 100 / WHOLE)}%" if value.share else ""
+    share = _format_share(value.share) if value.share else ""
     return " and ".join(part for part in (names, share) if part) or "no devices"
 
 
 def format_max_unavailable(value: Limit) -> str:
     """Format ``max_unavailable`` as a count or a percentage."""
     if value.share:
-        return f"{units.format_number(value.share * 100 / WHOLE)}%"
+        return _format_share(value.share)
     return str(value.count)
+
+
+def _format_share(share: int) -> str:
+    return f"{units.format_number(share * 100 / WHOLE)}%"
 
 
 def _part(name: str, old: Workload | Rollout | None, new: Workload | Rollout | None) -> SectionDiff:
@@ -210,8 +213,7 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
 
 def _entries(value: object) -> Iterator[tuple[str, object]]:
     if isinstance(value, msgspec.Struct):
-        names = (each.name for each in msgspec.structs.fields(value))
-        yield from ((name, getattr(value, name)) for name in names)
+        yield from msgspec.structs.asdict(value).items()
     elif isinstance(value, Mapping):
         yield from value.items()
 
@@ -257,21 +259,28 @@ FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Limit: format_max_unavailable,
 }
 BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
+DURATION_FIELD_PATHS = (
+    "lease",
+    "stop_after",
+    "window.lasts",
+    "window.spread",
+    "busy.timeout",
+    "busy.at_most",
+    "health.every",
+    "health.timeout",
+    "health.start_period",
+    "health.start_interval",
+    "replicate.every",
+    "replicate.failover_after",
+    "replicate.max_lag",
+    "healthy_for",
+    "progress_deadline",
+    "keep_for",
+)
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
     **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.format_exact_size)),
     "resources.cpus": _unless_zero(units.format_number),
     "run.timeout": lambda seconds: _exact("none" if seconds == NO_TIMEOUT else seconds),
     "scale.cpu": "{}%".format,
-    **dict.fromkeys(
-        ("lease", "stop_after", "window.lasts", "window.spread", "busy.timeout", "busy.at_most"),
-        format_exact_duration,
-    ),
-    **dict.fromkeys(
-        ("health.every", "health.timeout", "health.start_period", "health.start_interval"),
-        format_exact_duration,
-    ),
-    **dict.fromkeys(
-        ("replicate.every", "replicate.failover_after", "replicate.max_lag"), format_exact_duration
-    ),
-    **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), format_exact_duration),
+    **dict.fromkeys(DURATION_FIELD_PATHS, units.format_exact_duration),
 }

@@ -2,7 +2,7 @@
 
 Unknown keys are errors, because a misspelt setting that is silently ignored is
 discovered at the worst moment. The environment is shared, and a shell, a container or
-an older release may have left variables in it. So `SettingsReader.unknown_variables`
+an older release may have left variables in it. So `unknown_env_var_messages`
 only reports them, and the program decides what to do.
 """
 
@@ -29,7 +29,7 @@ class SettingsReader:
     """Reads and validates the settings of one program.
 
     ``check`` takes a name, a value and its source. It returns the value to use, or
-    raises `invalid_setting`.
+    raises `invalid_setting_error`.
     """
 
     prefix: str

@@ -170,8 +170,8 @@ class BlobClient:
         try:
             for body, count in _batches(records):
                 status = self._upload(f"{path}{first}", body)
-                first = first + count
-                sent = sent + len(body)
+                first += count
+                sent += len(body)
                 progress(min(size, status.pieces * packs.PIECE_BYTES))
                 if status.stored:
                     return sent

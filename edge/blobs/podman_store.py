@@ -70,7 +70,7 @@ def layer_chain(image: StorageEntry, layers: Mapping[str, StorageEntry]) -> Iter
     while at and left:
         yield at
         at = layers[at].parent if at in layers else ""
-        left = left - 1
+        left -= 1
 
 
 def images_with_layers(store: Path, diff_ids: Collection[str]) -> tuple[str, ...]:

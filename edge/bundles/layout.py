@@ -15,6 +15,7 @@ signatures and the layers' digests, as they do for a hub.
 """
 
 import re
+from types import ModuleType
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -127,14 +128,11 @@ def pack_file(number: int) -> str:
 
 def decode_index(data: bytes) -> BundleIndex:
     """Decode `INDEX_FILE`; raise `BundleError` if it is damaged or has another format."""
-    try:
-        version = msgspec.json.decode(data, type=_FormatVersion).format
-        if version != FORMAT_VERSION:
-            problem = f"the bundle has format {version}, but this release reads {FORMAT_VERSION}"
-            raise BundleError(f"{problem}; export it with edgectl of the same release")
-        return msgspec.json.decode(data, type=BundleIndex)
-    except decoding.DECODE_ERRORS as error:
-        raise damaged(INDEX_FILE, decoding.excerpt(error)) from error
+    version = _decode(data, _FormatVersion, INDEX_FILE, decoding.JSON).format
+    if version != FORMAT_VERSION:
+        problem = f"the bundle has format {version}, but this release reads {FORMAT_VERSION}"
+        raise BundleError(f"{problem}; export it with edgectl of the same release")
+    return _decode(data, BundleIndex, INDEX_FILE, decoding.JSON)
 
 
 def seal_documents(documents: DeviceDocuments, seal_key: str) -> bytes:
@@ -170,8 +168,9 @@ def damaged(name: str, problem: str) -> BundleError:
     return BundleError(f"cannot use the bundle: {name} is damaged ({problem}); {advice}")
 
 
-def _decode(data: bytes, kind: type[_T], name: str) -> _T:
+def _decode(data: bytes, kind: type[_T], name: str, codec: ModuleType = decoding.MSGPACK) -> _T:
     try:
-        return msgspec.msgpack.decode(data, type=kind)
+        value: _T = codec.decode(data, type=kind)
     except decoding.DECODE_ERRORS as error:
         raise damaged(name, decoding.excerpt(error)) from error
+    return value

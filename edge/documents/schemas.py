@@ -210,8 +210,8 @@ def downgrade_report(report: Report, supported: Notice) -> Report:
     hub assumes that an unreported replica is not running.
     """
     downgraded = downgrade_to_schema(report, supported.schema)
-    is_whole = len(downgraded.replicas) == len(report.replicas)
-    downgraded = downgraded if is_whole else downgrade_to_schema(report, supported.hub)
+    if len(downgraded.replicas) != len(report.replicas):
+        downgraded = downgrade_to_schema(report, supported.hub)
     if report.upgrade is None or downgraded.upgrade is not None:
         return downgraded
     # One old device in the fleet must not hide the upgrade status of all others.
@@ -268,7 +268,8 @@ def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:
     values = {name: _without_features(getattr(part, name), newer) for name in defaults}
     values |= {each.field: NODEFAULT for each in newer if each.is_used(part)}
     for name, default in defaults.items():
-        values[name] = default if values[name] is NODEFAULT else values[name]
+        if values[name] is NODEFAULT:
+            values[name] = default
     is_whole = all(value is not NODEFAULT for value in values.values())
     return structs.replace(part, **values) if is_whole else NODEFAULT
 

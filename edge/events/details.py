@@ -104,9 +104,12 @@ def parse_event_subject(subject: str) -> EventFields:
 
 def encode(event: DeviceEvent) -> bytes:
     """Encode an event for the hub, truncating it to the size limit."""
-    subject = event.subject[:SUBJECT_MAX]
-    cause = event.cause[:SUBJECT_MAX]
-    fitting = structs.replace(event, kind=event.kind[:KIND_MAX], subject=subject, cause=cause)
+    fitting = structs.replace(
+        event,
+        kind=event.kind[:KIND_MAX],
+        subject=event.subject[:SUBJECT_MAX],
+        cause=event.cause[:SUBJECT_MAX],
+    )
     data = msgspec.json.encode(fitting)
     while len(data) > EVENT_BYTES_MAX and fitting.text:
         # A character takes at most six bytes, so this ends after a few rounds.

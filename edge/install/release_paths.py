@@ -8,7 +8,8 @@ Standard library only, because every `edge-node` command imports this module.
 
 UNIT_MARKER = "# Written by the updater of {package}. Use a drop-in file for changes."
 """The first line of the units of a release, by which they are found again."""
-TRIAL_UNIT_DIR, COMMITTED_UNIT_DIR = "/run/systemd/system", "/usr/local/lib/systemd/system"
+TRIAL_UNIT_DIR = "/run/systemd/system"
+COMMITTED_UNIT_DIR = "/usr/local/lib/systemd/system"
 """Both override the units of a Debian package, and the first overrides the second."""
 NODE_RELEASES = "/opt/tutti-node"
 NODE_TRIAL = "/run/tutti-upgrade/trial"

@@ -9,6 +9,7 @@ from edge.manifest.drafts import Build, BuildSecret, Manifest
 from edge.manifest.fields import (
     MAX_COLLECTION_ENTRIES,
     TomlTable,
+    checked_table,
     convert_or_raise_at,
 )
 
@@ -59,8 +60,7 @@ def _read_secrets(build: TomlTable) -> Iterator[BuildSecret]:
     for name, value, at in build.read_entries("secrets"):
         if not isinstance(value, dict) or len(value) != 1:  # not quoted: it may be the secret
             raise at.error('cannot use this secret: write { file = "PATH" } or { env = "NAME" }')
-        source = TomlTable(content=value, place=at)
-        source.check_keys(SECRET_KEYS)
+        source = checked_table(value, at, SECRET_KEYS)
         yield BuildSecret(
             name=convert_or_raise_at(name, _parse_name, at),
             file=source.read("file", _parse_path, ""),

@@ -59,7 +59,7 @@ def parse_name(value: object) -> str:
 
 def parse_port(value: object) -> Port:
     """Parse a published port; a bare number is both the host and the container port."""
-    if isinstance(value, int) and not isinstance(value, bool):
+    if scalars.is_integer(value):
         number = _port_number(value, value)
         return Port(host=number, container=number)
     match = re.fullmatch(_PORT, value) if isinstance(value, str) else None
@@ -117,7 +117,7 @@ def _address(text: str, value: object) -> str:
 
 def parse_service_port(value: object) -> Serve:
     """Return a container port listed in ``serves``: 5432 or ``"53/udp"``."""
-    if isinstance(value, int) and not isinstance(value, bool):
+    if scalars.is_integer(value):
         return Serve(port=_port_number(value, value))
     match = _SERVED.fullmatch(value) if isinstance(value, str) else None
     if match is None:
@@ -179,7 +179,7 @@ def parse_tmpfs(value: object) -> Tmpfs:
 
 def parse_unix_group(value: object) -> str:
     """Return a group name or group id inside the container."""
-    if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
+    if scalars.is_integer(value) and value >= 0:
         return str(value)
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if ":" in text or not re.fullmatch(_USER, text):

@@ -236,5 +236,4 @@ def port_error(manifest: Manifest, workload: str, problem: str) -> ManifestError
     """
     lines = (each.ports_line for each in manifest.workloads if each.name == workload)
     path = f"{manifest.section}.{workload}.ports"
-    line = next(lines, 0)
-    return ManifestError(problem, path=path, file=manifest.file, line=line)
+    return ManifestError(problem, path=path, file=manifest.file, line=next(lines, 0))

@@ -59,9 +59,9 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
 
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this position."""
-        path = format_path(self.path)
-        file = self.source.file
-        return ManifestError(problem, path=path, file=file, line=self.line)
+        return ManifestError(
+            problem, path=format_path(self.path), file=self.source.file, line=self.line
+        )
 
 
 def format_path(path: KeyPath) -> str:
@@ -132,10 +132,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
 
     def subtable(self, key: str, known: Mapping[str, str]) -> "TomlTable":
         """Return the nested table at ``key``, empty if it is absent."""
-        place = self.place.at(key)
-        table = TomlTable(content=expect_table(self.content.get(key, {}), place), place=place)
-        table.check_keys(known)
-        return table
+        return checked_table(self.content.get(key, {}), self.place.at(key), known)
 
     def check_keys(self, known: Mapping[str, str]) -> None:
         """Raise `ManifestError` for a key that is not in ``known``.
@@ -151,6 +148,13 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
                 raise self.error(key, f"cannot use the key {quote_value(key)}: {advice}")
 
 
+def checked_table(value: object, place: Place, known: Mapping[str, str]) -> TomlTable:
+    """Return ``value`` as a table that has only ``known`` keys, else raise `ManifestError`."""
+    table = TomlTable(content=expect_table(value, place), place=place)
+    table.check_keys(known)
+    return table
+
+
 def combined_error(messages: list[str]) -> ManifestError:
     """Combine several manifest errors into one that shows the first few and counts the rest."""
     rest = len(messages) - MAX_ERRORS_SHOWN
@@ -160,7 +164,7 @@ def combined_error(messages: list[str]) -> ManifestError:
 
 def toml_keys_of_struct(struct: type[msgspec.Struct]) -> dict[str, str]:
     """Return a struct's field names as the valid keys of its TOML table."""
-    return {field.name: "" for field in msgspec.structs.fields(struct)}
+    return dict.fromkeys(struct.__struct_fields__, "")
 
 
 def convert_or_raise_at(value: object, convert: Converter[T], place: Place) -> T:

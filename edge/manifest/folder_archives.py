@@ -5,6 +5,7 @@ the folder's paths, modes and contents, so an unchanged folder makes no new revi
 """
 
 import io
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Literal
@@ -25,9 +26,7 @@ Field = Literal["mounts", "seeds"]
 def archive_large_folders(manifest: Manifest, field: Field, room: int) -> Manifest:
     """Archive the largest folders of one field, until the workloads take at most ``room`` bytes."""
     templates = [each.template for each in manifest.workloads]
-    copies: dict[Folder, int] = {}
-    for folder in (each for template in templates for each in _folders(template, field)):
-        copies[folder] = copies.get(folder, 0) + 1
+    copies = Counter(each for template in templates for each in _folders(template, field))
     if not copies:
         return manifest
     sizes = {folder: folders.encoded_size(folder) * count for folder, count in copies.items()}

@@ -13,7 +13,7 @@ from msgspec import structs
 from edge.folders import FolderContents
 from edge.manifest import config_files, converters, mounts, scalars
 from edge.manifest.drafts import Draft, FileDraft, Manifest
-from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
+from edge.manifest.fields import TomlTable, checked_table, convert_or_raise_at
 from edge.model import Workload
 from edge.model.folders import MAX_MOUNTS, MAX_USER_ID, Folder, FolderEntry, Mount, Permissions
 from edge.text_utils import join_truncated
@@ -52,8 +52,7 @@ def read_permissions(table: TomlTable) -> dict[str, Permissions]:
         if path not in known or not path.startswith("/"):
             problem = f"cannot set the permissions of {path}"
             raise place.error(f"{problem}: write the path of a file in `secrets` or `mounts`")
-        entry = TomlTable(content=expect_table(value, place), place=place)
-        entry.check_keys({"mode": "", "uid": "", "gid": ""})
+        entry = checked_table(value, place, {"mode": "", "uid": "", "gid": ""})
         by_path[path] = Permissions(
             mode=entry.read("mode", _parse_mode, Permissions().mode),
             uid=entry.read("uid", scalars.int_parser(0, MAX_USER_ID), 0),

@@ -51,9 +51,7 @@ def parse_table(content: Mapping[str, object], *, file: str = "") -> Manifest:
     The caller limits its size, and finds the line of an error from the error's path.
     """
     place = Place(source=Source(text="", file=file))
-    root = TomlTable(content=fields.expect_table(_as_toml(content, place), place), place=place)
-    root.check_keys(TOP_LEVEL_KEYS)
-    return _read_manifest(root)
+    return _read_manifest(fields.checked_table(_as_toml(content, place), place, TOP_LEVEL_KEYS))
 
 
 def _as_toml(value: object, place: Place) -> object:
@@ -153,7 +151,7 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
     host = source.host
     if source.has_non_service_host:
         return ""
-    known = {draft.partition("/")[2] for draft in function.calls}
+    known = {callee.partition("/")[2] for callee in function.calls}
     for draft in drafts:
         if draft.template.serves or draft.template.networks or draft.is_exposed:
             known |= {draft.name, *draft.template.aliases}
@@ -256,13 +254,12 @@ def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable
             raise place.error(
                 f"cannot read a {size}-byte manifest: at most {MAX_MANIFEST_BYTES} bytes"
             )
-        root = TomlTable(content=tomli.loads(text), place=place)
+        content = tomli.loads(text)
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error
     except (ValueError, RecursionError) as error:
         raise place.error(f"cannot read this as TOML: {error}") from error
-    root.check_keys(known)
-    return root
+    return fields.checked_table(content, place, known)
 
 
 def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError:

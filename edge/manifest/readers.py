@@ -5,7 +5,7 @@ import re
 from edge import virtual_machines
 from edge.manifest import config_files, converters, kernel, scalars, sections
 from edge.manifest.drafts import UNRESOLVED_IMAGE
-from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
+from edge.manifest.fields import Place, TomlTable, checked_table, convert_or_raise_at
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Port, Rejoin, Scale, Ulimit, Workload
 from edge.placement import ports, slot_kinds
@@ -30,14 +30,15 @@ DEFAULT_WORKLOAD = Workload(name="default", image=UNRESOLVED_IMAGE)
 
 
 def read_replicas(table: TomlTable) -> int:
-    if "every" not in table and isinstance(table.content.get("replicas"), dict):
+    if "every" in table:
+        if "replicas" in table:
+            problem = "cannot have both `every` and `replicas`: remove one of them"
+            raise table.error("every", problem)
+        return 0
+    if isinstance(table.content.get("replicas"), dict):
         parse_min = scalars.int_parser(1, REPLICAS_MAX)
         return table.subtable("replicas", AUTOSCALE_KEYS).read("min", parse_min, 1)
-    if "every" not in table:
-        return table.read("replicas", scalars.int_parser(0, REPLICAS_MAX), 1)
-    if "replicas" in table:
-        raise table.error("every", "cannot have both `every` and `replicas`: remove one of them")
-    return 0
+    return table.read("replicas", scalars.int_parser(0, REPLICAS_MAX), 1)
 
 
 def read_scale(table: TomlTable) -> Scale | None:
@@ -145,8 +146,7 @@ def read_ulimits(table: TomlTable) -> dict[str, Ulimit]:
     for name, value, place in table.read_entries("ulimits"):
         convert_or_raise_at(name, kernel.parse_ulimit_name, place)
         if isinstance(value, dict):
-            pair = TomlTable(content=value, place=place)
-            pair.check_keys({"soft": "", "hard": ""})
+            pair = checked_table(value, place, {"soft": "", "hard": ""})
             hard = pair.read("hard", kernel.parse_ulimit, kernel.ULIMIT_UNLIMITED)
             soft = pair.read("soft", kernel.parse_ulimit, hard)
         else:

@@ -52,10 +52,10 @@ def reference(value: object) -> Reference:
         raise invalid_value_error(text, _ADVICE)
     tag = match["tag"] or ""
     digest = match["digest"] or ""
-    registry = match["registry"]
-    repository = match["repository"]
     tag = tag if tag or digest else DEFAULT_TAG
-    return Reference(registry=registry, repository=repository, tag=tag, digest=digest)
+    return Reference(
+        registry=match["registry"], repository=match["repository"], tag=tag, digest=digest
+    )
 
 
 def _docker_hub_hint(text: str) -> str:

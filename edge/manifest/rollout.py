@@ -147,7 +147,7 @@ def _waves_unsupported(strategy: Strategy) -> str:
 
 def parse_wave(value: object) -> WaveDraft:
     """Parse one wave; a bare number is a device count."""
-    if isinstance(value, int) and not isinstance(value, bool):
+    if scalars.is_integer(value):
         return WaveDraft(count=scalars.int_parser(1, MAX_ROLLOUT_COUNT)(value))
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if _COUNT.fullmatch(text) and int(text):

@@ -9,7 +9,7 @@ import math
 import re
 from collections.abc import Callable, Sequence
 from decimal import Decimal
-from typing import TypeVar
+from typing import TypeGuard, TypeVar
 
 from edge.text_utils import closest_match
 from edge.units import GIB, KIB, MIB
@@ -28,9 +28,14 @@ _BYTES = {"KiB": KIB, "MiB": MIB, "GiB": GIB, "KB": 10**3, "MB": 10**6, "GB": 10
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 
 
+def is_integer(value: object) -> TypeGuard[int]:
+    """Return whether a value is a TOML integer; in Python, a bool is an int too."""
+    return isinstance(value, int) and not isinstance(value, bool)
+
+
 def quote_value(value: object) -> str:
     """Format a value for an error message: shortened, and in TOML syntax."""
-    if isinstance(value, int) and not isinstance(value, bool):
+    if is_integer(value):
         # str() of an int of more than 4,300 digits raises.
         return str(value) if abs(value) <= MAX_SAFE_INT else "a number this large"
     if isinstance(value, dict):
@@ -74,7 +79,7 @@ def int_parser(low: int, high: int) -> Callable[[object], int]:
     """Return a converter for integers from ``low`` to ``high``."""
 
     def convert(value: object) -> int:
-        if not isinstance(value, int) or isinstance(value, bool):
+        if not is_integer(value):
             raise invalid_value_error(value, f"write a whole number from {low} to {high}")
         if not low <= value <= high:
             raise invalid_value_error(value, f"must be from {low} to {high}")
@@ -121,7 +126,7 @@ def size_parser(low: int) -> Callable[[object], int]:
 
 
 def _size(value: object) -> int:
-    if isinstance(value, int) and not isinstance(value, bool):
+    if is_integer(value):
         return value
     match = _SIZE.fullmatch(value) if isinstance(value, str) else None
     if match is None:

@@ -227,7 +227,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
         http_private="http" in inner,
-        methods=tuple(sorted({*inner.read_list("methods", scalars.choice_parser(HTTP_METHODS))})),
+        methods=tuple(sorted(inner.read_list("methods", scalars.choice_parser(HTTP_METHODS)))),
         username=inner.read("username", scalars.parse_text, ""),
         password_secret=inner.read("password_secret", scalars.parse_text, ""),
         ca_file=inner.read("ca_file", converters.parse_path, ""),
@@ -394,9 +394,9 @@ def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
 
 def read_extra_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
-    parse_name = converters.parse_dns_alias
-    parse_address = converters.parse_ip_address
-    return table.read_map("hosts", parse_name, parse_address, MAX_HOSTS_ENTRIES)
+    return table.read_map(
+        "hosts", converters.parse_dns_alias, converters.parse_ip_address, MAX_HOSTS_ENTRIES
+    )
 
 
 def read_allowed_egress(table: TomlTable, deployment: str) -> tuple[str, ...]:
@@ -410,8 +410,8 @@ def read_allowed_egress(table: TomlTable, deployment: str) -> tuple[str, ...]:
 def read_allowed_ingress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that may connect to this workload."""
     callers = _workload_refs(table, "accepts", deployment)
-    if callers and not _has_port(table):
-        raise table.error("accepts", "cannot use `accepts` without a port: write serves = [ … ]")
+    if callers:
+        _require_port(table, "accepts")
     return callers
 
 
@@ -434,18 +434,18 @@ def read_port_publish_mode(table: TomlTable) -> Publish:
 def read_service_visibility(table: TomlTable) -> Reach:
     """Return from where other workloads may connect to this one: its site or the whole fleet."""
     scope = table.read("reach", scalars.choice_parser(REACH_CHOICES), REACH_CHOICES[0])
-    if scope != "site" and not _has_port(table):
-        raise table.error("reach", "cannot use `reach` without a port: write serves = [ … ]")
+    if scope != "site":
+        _require_port(table, "reach")
     return scope
 
 
 def read_load_balancing(table: TomlTable) -> LoadBalancing:
     """Return how connections to a service are distributed over its replicas."""
-    choices = LOAD_BALANCING_CHOICES
-    mode = table.read("load_balancing", scalars.choice_parser(choices), choices[0])
-    if mode != "auto" and not _has_port(table):
-        problem = "cannot use `load_balancing` without a port: write serves = [ … ]"
-        raise table.error("load_balancing", problem)
+    mode = table.read(
+        "load_balancing", scalars.choice_parser(LOAD_BALANCING_CHOICES), LOAD_BALANCING_CHOICES[0]
+    )
+    if mode != "auto":
+        _require_port(table, "load_balancing")
     return mode
 
 
@@ -453,6 +453,11 @@ def read_http_port(table: TomlTable) -> int:
     """Return the port of an HTTP-triggered function, 0 for any other workload."""
     job = read_job_settings(table)
     return job.http if job else 0
+
+
+def _require_port(table: TomlTable, key: str) -> None:
+    if not _has_port(table):
+        raise table.error(key, f"cannot use `{key}` without a port: write serves = [ … ]")
 
 
 def _has_port(table: TomlTable) -> bool:

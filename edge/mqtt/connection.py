@@ -166,11 +166,12 @@ class MqttConnection:
         properties.ReceiveMaximum = settings.queue_max
         properties.MaximumPacketSize = settings.packet_max
         debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
-        host = settings.host
-        port = settings.port
-        keepalive = settings.keepalive
         self._client.connect(
-            host, port, keepalive, clean_start=settings.clean_start, properties=properties
+            settings.host,
+            settings.port,
+            settings.keepalive,
+            clean_start=settings.clean_start,
+            properties=properties,
         )
         return await self._wait(self._connack)
 
@@ -234,11 +235,10 @@ class MqttConnection:
             return
         debug("mqtt", "disconnected: %s", reason)
         is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT_ERROR_MARKER in reason
-        is_takeover = code == SESSION_TAKEN_OVER
         event = Disconnected(
             reason=reason,
             is_refusal=is_refusal,
-            is_takeover=is_takeover,
+            is_takeover=code == SESSION_TAKEN_OVER,
             lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
         )
         self.ended.set_result(event)
@@ -262,8 +262,8 @@ class MqttConnection:
         client.on_subscribe = self._on_subscribe
         client.on_unsubscribe = self._on_unsubscribe
         client.on_socket_close = self._on_socket_close
-        client.on_socket_register_write = self._on_want_write
-        client.on_socket_unregister_write = self._on_wrote
+        client.on_socket_register_write = self._start_writing
+        client.on_socket_unregister_write = self._stop_writing
         self._loop.add_reader(self._descriptor, self._on_readable)
 
     async def _wait_for_ack(self, sent: MQTTErrorCode, packet: int) -> int | None:
@@ -362,9 +362,8 @@ class MqttConnection:
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
         payload = bytes(message.payload)
-        retain = bool(message.retain)
         debug("mqtt", "received %s, %s bytes", message.topic, len(payload))
-        content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
+        content = MqttMessage(topic=message.topic, payload=payload, retain=bool(message.retain))
         received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)
         if not self._connack.done() or not self._receive(self, received):
             self.close_and_wake_waiters("cannot use the broker: it sends too many messages at once")
@@ -395,11 +394,11 @@ class MqttConnection:
             self._loop.remove_reader(self._descriptor)
             self._loop.remove_writer(self._descriptor)
 
-    def _on_want_write(self, _: mqtt.Client, __: object, ___: object) -> None:
+    def _start_writing(self, _: mqtt.Client, __: object, ___: object) -> None:
         if not self.ended.done():
             self._loop.add_writer(self._descriptor, self._perform, self._client.loop_write)
 
-    def _on_wrote(self, _: mqtt.Client, __: object, ___: object) -> None:
+    def _stop_writing(self, _: mqtt.Client, __: object, ___: object) -> None:
         if not self.ended.done():
             self._loop.remove_writer(self._descriptor)
 

@@ -37,7 +37,7 @@ from edge.placement.colocation import Request
 from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
 from edge.placement.spread import spread_replicas
-from edge.placement.views import Held, Load, NodeView
+from edge.placement.views import Held, Load, NodesByName, NodeView
 from edge.text_utils import join_truncated
 
 
@@ -72,9 +72,6 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     """Replicas that cannot start until their previous device has stopped them; set by the hub."""
 
 
-NodesByName = Mapping[NodeName, NodeView]
-
-
 class _Group(msgspec.Struct, frozen=True, kw_only=True):
     """The replicas of one workload, each with the devices that it may run on.
 
@@ -102,7 +99,7 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
 class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
     """The scheduler's working state: devices, reservations and previous placements."""
 
-    nodes: Mapping[NodeName, NodeView]
+    nodes: NodesByName
     loads: Mapping[NodeName, Load]
     current: Mapping[Slot, Held]
     data: VolumeIndex
@@ -131,9 +128,8 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         self.places.update(places)
         if ask.beside:
             for slot, name in places.items():
-                self.places.update(
-                    (each, name) for each, _ in colocation.colocated_replicas(ask, slot)
-                )
+                for member in ask.beside:
+                    self.places[colocation.colocated_replica_id(slot, member)] = name
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
         """Return the replica's current device, or else the one with most co-located replicas.
@@ -198,16 +194,15 @@ def assign(
     )
 
 
-def _groups(requests: Iterable[Request], nodes: Mapping[NodeName, NodeView]) -> Iterator[_Group]:
+def _groups(requests: Iterable[Request], nodes: NodesByName) -> Iterator[_Group]:
     newest = schemas.newest_schema()
     has_old = any(0 < node.schema < newest for node in nodes.values())
     for request in requests:
         # Most fleets run one release, and inspecting every workload is slow.
-        parts: tuple[msgspec.Struct, ...] = request.workloads
-        if isinstance(request, msgspec.Struct):
-            parts = (request,)
-        required = map(schemas.required_schema, parts if has_old else ())
-        needs = max(required, default=(schemas.FIRST_SCHEMA, ""))
+        needs = (schemas.FIRST_SCHEMA, "")
+        if has_old:
+            parts = (request,) if isinstance(request, msgspec.Struct) else request.workloads
+            needs = max(map(schemas.required_schema, parts), default=needs)
         for workload in sorted(request.workloads, key=lambda workload: workload.name):
             if colocation.colocated_workloads(request, workload)[:1] == (workload,):
                 ask = colocation.ask(request, workload, needs)
@@ -228,33 +223,23 @@ def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
     workload = ask.workload
     match slot_kinds.replica_id_separator(workload):
         case "@":
-            names = [name for name, node in nodes.items() if not _ineligibility(ask, node)]
             return {
-                node_slot(deployment, workload.name, name): {name: nodes[name]} for name in names
+                node_slot(deployment, workload.name, name): {name: node}
+                for name, node in nodes.items()
+                if not filters.ineligibility(ask, node)
             }
         case "~":
             return {
                 site_slot(deployment, workload.name, site): site_nodes
                 for site, site_nodes in _sites(nodes).items()
                 if any(node.ready for node in site_nodes.values())
-                and all(
-                    not each.workload.sites or site in each.workload.sites
-                    for each in (ask, *ask.beside)
-                )
+                and all(not e.sites or site in e.sites for e in _colocated_workloads(ask))
             }
         case _:
             return {
                 numbered_slot(deployment, workload.name, index): nodes
                 for index in range(1, (ask.copy or workload.replicas) + 1)
             }
-
-
-def _ineligibility(ask: Ask, node: NodeView) -> str | None:
-    """Return why the constraints of a replica, or of co-located ones, exclude a device."""
-    why = filters.eligible(ask.workload, site=node.site, labels=node.labels)
-    if why or not ask.beside:
-        return why
-    return next(filter(None, (_ineligibility(each, node) for each in ask.beside)), None)
 
 
 def _sites(nodes: NodesByName) -> dict[str, dict[NodeName, NodeView]]:
@@ -318,7 +303,7 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
     handed_over: list[tuple[Slot, NodeName, NodeName, Ask]] = []
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
         node = fleet.nodes[name]
-        if node.scheduling == "drained" and _holds_data(fleet, ask, slot):
+        if node.scheduling == "drained" and _holds_data(ask, slot, node):
             ask = _tied(ask)  # noqa: PLW2901 - the same request, now tied
         if node.data and (target := data_moves.handover_target(node.data, slot)):
             handed_over.append((slot, name, target, ask))
@@ -351,12 +336,10 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
     return fleet.reason(fresh, target) is None
 
 
-def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
+def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     """Return whether a replica stays on a drained device for as long as its data is there."""
-    name = fleet.previous_node(slot, ask)
-    if name is None or slot_kinds.is_per_device(ask.workload):
+    if slot_kinds.is_per_device(ask.workload):
         return False
-    node = fleet.nodes[name]
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     if not is_moved and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False
@@ -385,18 +368,16 @@ def _is_changed(ask: Ask) -> bool:
 
 def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
     """Return the scheduling request with the replica's current definition filled in (`was`)."""
+    held = fleet.current.get(slot)
+    if held and held.node == name:
+        ask = replace(ask, was=held.workload)
     if not ask.beside:
-        held = fleet.current.get(slot)
-        if held is None or held.node != name:
-            return ask
-        return replace(ask, was=held.workload)
-    first, *others = (
-        replace(member, was=was.workload)
-        if (was := fleet.current.get(each)) and was.node == name
-        else member
-        for each, member in colocation.colocated_replicas(ask, slot)
+        return ask
+    others = (
+        _with_previous(fleet, member, colocation.colocated_replica_id(slot, member), name)
+        for member in ask.beside
     )
-    return replace(first, beside=tuple(others))
+    return replace(ask, beside=tuple(others))
 
 
 def _fill(fleet: _Fleet, group: _Group) -> None:
@@ -446,12 +427,13 @@ def _place_at_data(
     fleet: _Fleet, ask: Ask, slot: Slot, location: locality.ReplicaDataLocation
 ) -> None:
     name = location.node
-    node = fleet.nodes[location.node]
+    node = fleet.nodes[name]
     if not node.reporting and ask.workload.failover != "none":
         # The standby still applies `failover_after` and `max_lag` before it starts.
-        for standby in (each for each in location.standbys if not fleet.reason(ask, each)):
-            fleet.place(slot, ask, standby)
-            return
+        for standby in location.standbys:
+            if not fleet.reason(ask, standby):
+                fleet.place(slot, ask, standby)
+                return
     is_fixed = location.is_handed_over or _needs_its_data(ask, node)
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     is_moving = location.is_handed_over or is_moved
@@ -463,7 +445,7 @@ def _place_at_data(
     elif is_fixed and location.is_required:
         ask = _with_previous(fleet, ask, slot, name)
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
-        is_away = not ask.stays and filters.node_unavailable_reason(ask, fleet.nodes[name])
+        is_away = not ask.stays and filters.node_unavailable_reason(ask, node)
         if is_away:
             waiting = Unplaced(slot=slot, reasons={name: why}, waits_for=name)
             fleet.blocked[slot] = _with_replicated_remedy(fleet, ask, waiting, node)
@@ -517,10 +499,12 @@ def _reasons(fleet: _Fleet, ask: Ask, names: Iterable[NodeName]) -> Mapping[Node
     return {name: why for name in names if (why := fleet.reason(ask, name))}
 
 
-def _unmatched(groups: list[_Group], nodes: Mapping[NodeName, NodeView]) -> Iterator[Unmatched]:
+def _unmatched(groups: list[_Group], nodes: NodesByName) -> Iterator[Unmatched]:
     for group in groups:
         if group.ask.workload.every and not group.slots:
-            reasons = {name: _ineligibility(group.ask, node) or "" for name, node in nodes.items()}
+            reasons = {
+                name: filters.ineligibility(group.ask, node) or "" for name, node in nodes.items()
+            }
             for each in (group.ask, *group.ask.beside):
                 yield Unmatched(
                     deployment=each.deployment, workload=each.workload.name, reasons=reasons

@@ -76,6 +76,14 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
     return None
 
 
+def ineligibility(ask: Ask, node: NodeView) -> str | None:
+    """Return why the constraints of a replica, or of co-located ones, exclude a device."""
+    for member in (ask, *ask.beside):
+        if why := eligible(member.workload, site=node.site, labels=node.labels):
+            return why
+    return None
+
+
 def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
     """Return why a replica cannot run on ``node`` with its ``load``, or None."""
     if ask.beside:

@@ -85,14 +85,15 @@ def find_left_behind_volumes(
     ``places`` maps each replica to its assigned device.
     """
     by_name = {node.name: node for node in nodes}
-    nodes = by_name.values()
-    stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
+    stored = [(node, volume) for node in by_name.values() for volume in node.volumes or ()]
+    if not stored:
+        return ()
     slots: dict[tuple[str, str], list[Slot]] = {}
     present: set[tuple[str, str, NodeName]] = set()
-    if stored:
-        for slot, holder in places.items():
-            slots.setdefault((deployment_of(slot), workload_of(slot)), []).append(slot)
-            present.add((deployment_of(slot), workload_of(slot), holder))
+    for slot, holder in places.items():
+        key = (deployment_of(slot), workload_of(slot))
+        slots.setdefault(key, []).append(slot)
+        present.add((*key, holder))
     left = []
     for node, volume in stored:
         deployment = deployments.get(volume.deployment)
@@ -142,7 +143,7 @@ def unused_image_volumes(
             deployment = deployments.get(volume.deployment)
             if deployment is None or not volume.from_image:
                 continue
-            workloads = {each.name for each in deployment.workloads}
+            workloads = deployment.workloads_by_name
             has_user = workload_of(volume.slot) in workloads or volume.slot in assigned
             if volume.replaced or not has_user:
                 names.append(f"{volume.deployment}/{volume.volume}@{node.name}")

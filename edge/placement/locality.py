@@ -22,9 +22,8 @@ from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
 from edge.placement import colocation, data_moves, filters, replicated, volumes
 from edge.placement.filters import Ask
 from edge.placement.replicated import Holder
-from edge.placement.views import Held, NodeView
+from edge.placement.views import Held, NodesByName, NodeView
 
-NodesByName = Mapping[NodeName, NodeView]
 Members = Sequence[tuple[Slot, Workload]]
 
 
@@ -118,15 +117,14 @@ class VolumeIndex:
 
     def _own_data(self, ask: Ask, slot: Slot) -> Iterator[ReplicaDataLocation]:
         """Yield the devices on which this replica has data, the newest first."""
-        members = tuple(colocation.colocated_replicas(ask, slot))
-        for name, member in members:
-            held = self._current.get(name) if member.workload.prefer else None
+        members = _members(ask, slot)
+        for name, workload in members:
+            held = self._current.get(name)
             # Compared with the running definition, so that a finished move is not repeated.
-            if target := control_labels.pending_move(
-                member.workload, held.workload if held else None, name
-            ):
+            running = held.workload if held else None
+            if target := control_labels.pending_move(workload, running, name):
                 yield ReplicaDataLocation(node=target)
-        yield from self._history([(name, member.workload) for name, member in members])
+        yield from self._history(members)
 
     def newest_data_location(self, slot: Slot, workload: Workload) -> NodeName | None:
         """Return the device with a replica's newest data, even if it cannot run there."""
@@ -274,7 +272,4 @@ def _is_allowed(ask: Ask, node: NodeView) -> bool:
     """Return whether the operator's constraints still allow this workload on a device."""
     if not node.ready or volumes.may_leave_data_behind(node):
         return False
-    return not any(
-        filters.eligible(each.workload, site=node.site, labels=node.labels)
-        for each in (ask, *ask.beside)
-    )
+    return not filters.ineligibility(ask, node)

@@ -131,7 +131,7 @@ def find_recovery(reports: Sequence[Holder], slot: str, names: Collection[str]) 
         if not holders or (holders[0].is_original and holders[0].is_online):
             continue
         recovery = _describe_recovery(holders, f"{deployment_of(slot)}/{name or 'VOLUME'}")
-        if not recovery.command:
+        if not recovery.has_copy:
             uncopied[name] = recovery
         elif uncopied:
             missing = f"no online device has a copy of volume {join_truncated(uncopied)}"

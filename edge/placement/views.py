@@ -78,6 +78,9 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.architecture)
 
 
+NodesByName = Mapping[NodeName, NodeView]
+
+
 class Held(msgspec.Struct, frozen=True, kw_only=True):
     """A replica's current device, and the workload definition it was scheduled with."""
 

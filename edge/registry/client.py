@@ -189,8 +189,7 @@ class RegistryClient:
             at, target = resolve_url(self._at, path, response.header("Location"))
         target += f"{'&' if '?' in target else '?'}digest={digest}"
         headers = {"Content-Type": "application/octet-stream", "Content-Length": str(size)}
-        if at == self._at and repository in self._logins:
-            headers["Authorization"] = self._logins[repository]
+        headers |= self._authorization(at, repository)
         with self._exchange(at, "PUT", target, headers, body) as response:
             if response.status != HTTPStatus.CREATED:
                 raise self._error(response, path)
@@ -215,21 +214,13 @@ class RegistryClient:
         """Send a request, logging in and following redirects as needed."""
         at = self._at
         target = path
-        sent_headers = dict(headers)
         is_new_login = False
         expected = WRITE_STATUSES if method in WRITE_METHODS else READ_STATUSES
         for _ in range(ATTEMPTS_MAX):
-            login = self._logins.get(repository, "") if at == self._at else ""
-            if login:
-                sent_headers["Authorization"] = login
-            else:  # never send credentials to another host, such as a blob store
-                sent_headers.pop("Authorization", None)
+            sent_headers = {**headers, **self._authorization(at, repository)}
             with self._exchange(at, method, target, sent_headers, body) as response:
-                if (
-                    response.status == HTTPStatus.UNAUTHORIZED
-                    and at == self._at
-                    and not is_new_login
-                ):
+                needs_login = response.status == HTTPStatus.UNAUTHORIZED and at == self._at
+                if needs_login and not is_new_login:
                     is_new_login = True
                     response.read_body()
                     self._log_in(response.headers("WWW-Authenticate"), repository)
@@ -269,6 +260,12 @@ class RegistryClient:
                 self._idle[at] = connection
             else:
                 connection.close()
+
+    def _authorization(self, at: Origin, repository: str) -> dict[str, str]:
+        """Return the login header. Another host, such as a blob store, never gets credentials."""
+        if at == self._at and repository in self._logins:
+            return {"Authorization": self._logins[repository]}
+        return {}
 
     def _connect(self, at: Origin) -> HttpConnection:
         proxy = proxies.choose_proxy(at.scheme, at.host, at.port, self._environment)

@@ -11,9 +11,9 @@ from msgspec import Meta
 
 from edge import decoding
 from edge.errors import WireError
-from edge.model import Value
+from edge.model import PortNumber, Value
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
-from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Text
+from edge.names import Counter, Digest, Name, Seconds, ServiceName, Short, SlotName, Text
 
 TERMINAL_SIZE_MAX = 10_000
 TerminalDimension = Annotated[int, Meta(ge=1, le=TERMINAL_SIZE_MAX)]
@@ -150,7 +150,7 @@ class PromoteVolumeRequest(VolumeRequest, frozen=True):
 class ImageRequest(Value, frozen=True):
     """Send an image's index, or the pack of one of its layers."""
 
-    image_id: Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
+    image_id: Digest
     layer: Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")] = ""
 
 
@@ -292,7 +292,7 @@ class CopyDestinationInfo(Value, frozen=True):
 class PortForwardRequest(ReplicaRequest, frozen=True):
     """A request to forward a TCP connection to a container's port."""
 
-    port: Annotated[int, Meta(ge=1, le=65535)]
+    port: PortNumber
 
 
 class PingServiceRequest(ReplicaRequest, frozen=True):

@@ -39,7 +39,6 @@ def decode(data: bytes) -> RemoteCallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
     if not CALL_ID_BYTES < len(data) <= FRAME_BYTES_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
         raise WireError(f"cannot read a remote call frame of {len(data)} bytes: it is invalid")
-    call = data[:CALL_ID_BYTES]
-    kind = data[CALL_ID_BYTES]
-    content = data[CALL_ID_BYTES + 1 :]
-    return RemoteCallFrame(call=call, kind=kind, content=content)
+    return RemoteCallFrame(
+        call=data[:CALL_ID_BYTES], kind=data[CALL_ID_BYTES], content=data[CALL_ID_BYTES + 1 :]
+    )

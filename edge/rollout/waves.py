@@ -83,7 +83,7 @@ def _empty_wave(waves: tuple[Wave, ...]) -> str:
         if wave.share == share and named.issuperset(wave.nodes):
             return f"wave {number} adds no device"
         share = wave.share
-        named = named.union(wave.nodes)
+        named.update(wave.nodes)
     return ""
 
 

@@ -21,7 +21,7 @@ from edge.documents import (
 from edge.names import NO_DEVICE, DeviceId
 from edge.text_utils import pluralise
 from edge.trust import authority
-from edge.trust.ledger import Enrolled
+from edge.trust.ledger import Enrolled, Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused, unauthorised
 
@@ -60,13 +60,12 @@ def verify_device_enrolment(context: VerificationInput) -> Refused | None:
     refused = (
         _check_member_update(context, before) if before else _check_new_member(context, voucher)
     )
-    return refused or _weak_key(document) or _check_member_limit(context)
+    return refused or _weak_key(document) or _check_member_limit(ledger, document)
 
 
-def _check_member_limit(context: VerificationInput) -> Refused | None:
+def _check_member_limit(ledger: Ledger, document: Member) -> Refused | None:
     """Reject an enrolment record if this device already stores the maximum number of them."""
-    ledger = context.ledger
-    is_new = cast("Member", context.document).device not in ledger.members
+    is_new = document.device not in ledger.members
     if not ledger.me or not is_new or len(ledger.members) < STORED_ENROLMENTS_MAX:
         return None
     problem = f"the limit of {STORED_ENROLMENTS_MAX} stored device enrolments is reached"

@@ -12,6 +12,8 @@ program that is about to run it for the first time never does.
 from collections.abc import Mapping
 from types import MappingProxyType
 
+from msgspec.structs import replace
+
 from edge import documents, envelope
 from edge.documents import Document
 from edge.errors import WireError
@@ -50,8 +52,7 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
         document=document, digest=digest, signers=signers, ledger=ledger, now=now, is_held=is_held
     )
     if refused := _refusal(context):
-        kind = documents.kind_of(type(document))
-        return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
+        return replace(refused, kind=documents.kind_of(type(document)))
     verdict = Known if context.matches_newest_accepted else Accepted
     return verdict(document=document, digest=digest, envelope=data, signers=signers)
 

@@ -381,8 +381,7 @@ class Ledger:
                 self.signed[document.stream] = signers
                 approval = Word(signers=tuple(sorted(signers)), scope=document.scope)
                 held = self.approvals.get(document.device)
-                is_same = held is not None and held.member == document.member
-                approvals = held.words if held and is_same else ()
+                approvals = held.words if held and held.member == document.member else ()
                 self.approvals[document.device] = Approval(
                     member=document.member,
                     words=approvals if approval in approvals else (*approvals, approval),

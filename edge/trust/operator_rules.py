@@ -23,7 +23,7 @@ from edge.documents import (
     Voucher,
 )
 from edge.model import Workload
-from edge.names import is_label
+from edge.names import deployment_of, is_label
 from edge.rollout import waves, windows
 from edge.rollout.shapes import Rollout
 from edge.trust import authority, host_access
@@ -149,7 +149,7 @@ def verify_secret(context: VerificationInput) -> Refused | None:
     Its deployment may not be known yet, so `open_secret` compares the scopes again.
     """
     document = cast("Secret", context.document)
-    owner = f"deployment/{document.name.partition('/')[0]}"
+    owner = f"deployment/{deployment_of(document.name)}"
     stream = owner if context.ledger.owner(owner) is not None else document.stream
     owns = _owns(context, stream, document.scope)
     refused = authority.authorise_document(context, owns, _ownership_problem(document.name))

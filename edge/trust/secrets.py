@@ -8,6 +8,7 @@ Scopes are compared at decryption, because a secret may arrive before its deploy
 from edge import documents, envelope, sealing
 from edge.documents import Operator, Secret, SecretValue, Trust
 from edge.errors import TrustError, WireError
+from edge.names import deployment_of
 from edge.trust import approvals, authority
 from edge.trust.ledger import Ledger
 from edge.trust.verdict import Refused
@@ -104,7 +105,7 @@ def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
 
 
 def _deployment_stream(name: str) -> str:
-    return f"deployment/{name.partition('/')[0]}"
+    return f"deployment/{deployment_of(name)}"
 
 
 def _unusable(secret: Secret, reason: str, problem: str) -> TrustError:

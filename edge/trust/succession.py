@@ -40,13 +40,14 @@ def lapsed_documents(
         return lapsed_operator(ledger, signers, now)
 
     lapsed: dict[str, list[CountersignedDocument]] = {}
-    if has_lapsed_operator(ledger, now):
-        for document in (*_documents_in_use(ledger, now), *deletions):
-            name = lapsed_signer(ledger.signed.get(document.stream, frozenset()))
-            if not name and isinstance(document, Node):
-                name = _removed_approver(ledger, document.device)
-            if name:
-                lapsed.setdefault(name, []).append(document)
+    if not has_lapsed_operator(ledger, now):
+        return lapsed
+    for document in (*_documents_in_use(ledger, now), *deletions):
+        name = lapsed_signer(ledger.signed.get(document.stream, frozenset()))
+        if not name and isinstance(document, Node):
+            name = _removed_approver(ledger, document.device)
+        if name:
+            lapsed.setdefault(name, []).append(document)
     return lapsed
 
 

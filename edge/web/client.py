@@ -3,7 +3,7 @@
 A socket timeout restarts with each read, so a server that sends a byte now and then
 could block a caller for hours. There are two remedies. `DeadlineHttpResponse` applies the
 timeout to the whole response and extends it as data arrives, so that a long response
-may come over a slow link. `deadline` puts a fixed limit on a whole connection.
+may come over a slow link. `connection_deadline` puts a fixed limit on a whole connection.
 """
 
 import http.client

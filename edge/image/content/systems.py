@@ -48,8 +48,7 @@ def read_systems(root: TomlTable, folder: Path, recipes: Path) -> tuple[System, 
         fields.convert_or_raise_at(name, converters.parse_name, place)
         if name == PACKAGE_SYSTEM:
             raise place.error(f"{name} is reserved for the Debian package; choose another name")
-        table = TomlTable(content=fields.expect_table(content, place), place=place)
-        table.check_keys(SYSTEM_KEYS)
+        table = fields.checked_table(content, place, SYSTEM_KEYS)
         systems.append(_read_system(name, table, folder, recipes))
     return tuple(systems)
 
