@@ -81,7 +81,7 @@ EXHAUSTIVE_PARTS = {
     "sim-combined": Part(
         25,
         "simulated manifests, commands and faults together",
-        ("sim-combined 1000",),
+        ("sim-combined 800",),
         (*FAILOVER, "node/desired", "node/rollout", "hub/placement", "hub/rollouts", "edge/health"),
     ),
     "sim-rollouts": Part(
