@@ -96,6 +96,8 @@ def podman_environment(machine: LabMachine) -> dict[str, str]:
         "CONTAINERS_CONF": str(machine.podman_config_dir / CONTAINERS_CONF),
         "CONTAINERS_STORAGE_CONF": str(machine.podman_config_dir / STORAGE_CONF),
         "CONTAINERS_REGISTRIES_CONF": str(machine.podman_config_dir / REGISTRIES_CONF),
+        # Otherwise each `podman info` searches all of the host's packages for conmon and runc.
+        "DPKG_ADMINDIR": str(machine.run / "no-packages"),
     }
 
 

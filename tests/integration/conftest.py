@@ -1,6 +1,7 @@
 """Shared fixtures: the pool of labs, and one real Podman in its own namespace."""
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -16,6 +17,7 @@ from tests.support.podman_device import SERVE, Device, device_on, signed, words
 
 LAB_IMPORTS = {"Lab", "lab", "lab_fleet", "labs", "real_hub"}
 """A file that imports one of these starts a lab or a hub, and so takes minutes."""
+LONG_MODULE = re.compile(r"^pytestmark = .*pytest\.mark\.long", re.MULTILINE)
 
 
 class LabScheduling(LoadFileScheduling):
@@ -36,6 +38,15 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LabScheduling | None:
     """Leave the choice to xdist unless labs are shared."""
     return LabScheduling(config, log) if config.getoption("share_labs") else None
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Let only the first worker import a file whose tests are all deselected as `long`."""
+    is_first = os.environ.get("PYTEST_XDIST_WORKER", "gw0") == "gw0"
+    is_short_suite = config.getoption("markexpr") == "integration and not long"
+    if is_first or not is_short_suite or collection_path.suffix != ".py":
+        return None
+    return True if LONG_MODULE.search(collection_path.read_text()) else None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
