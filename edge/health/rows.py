@@ -93,6 +93,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     """Deployment name → the devices that are not approved to receive its secrets."""
 
     # Known only to the hub.
+    reported_at: Mapping[str, float] = {}
+    """Device name → when its last report arrived. ``last_seen`` also counts reconnects."""
     upgrading: Collection[str] = ()
     """The devices that have a permit to upgrade."""
     next_to_reboot: Collection[str] = ()

@@ -115,7 +115,7 @@ def _device_data(rows: FleetRows, devices: Iterable[NodeRow]) -> list[DeviceData
             name=row.name,
             site=row.site,
             is_reporting=row.reporting,
-            report_age=rows.now - row.last_seen,
+            report_age=rows.now - rows.reported_at.get(row.name, row.last_seen),
             data=row.data or (),
             volumes=row.volumes or (),
         )

@@ -32,6 +32,7 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
         previous=view.targets.previous,
         rollouts=tuple(rollout_rows.decided_rollout_rows(snapshot)),
         upgrade=upgrade.progress,
+        reported_at={e.name: e.latest.received_at for e in view.statuses.values() if e.latest},
         upgrading={name for name, permit in upgrade.permits.items() if permit.granted_at},
         next_to_reboot=upgrade.rebooting,
         left_behind=view.left_behind,

@@ -85,6 +85,13 @@ def test_an_old_copy_is_reported_with_its_cause_and_keeps_ageing():
     assert fleet.samples() == {"behind": [1], "copies": [1], "copy_age_seconds": [750]}
 
 
+def test_a_reconnect_does_not_make_an_old_copy_seem_newer():
+    fleet = ReplicatingFleet(primary(is_behind=True))
+    (before,) = fleet.problems()
+    fleet.state.presence[fleet.devices["n1"].id] = DevicePresence(is_online=True, at=LATER)
+    assert fleet.problems() == [before]
+
+
 def test_a_first_sync_gets_more_time():
     fleet = ReplicatingFleet(primary(None, is_behind=True))
     assert [each.delay for each in fleet.problems()] == [600]
