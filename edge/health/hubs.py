@@ -127,15 +127,16 @@ def check_rejections(rows: FleetRows) -> Iterator[Problem]:
     }
     if not counts:
         return
-    last = [
+    causes = [
         each.text
         for each in rows.events
         if each.kind == "refused"
         and not each.node  # a device's own rejections are not in the hub's counters
         and f"{each.subject}: {each.cause}" in counts
-    ][-1:]
+    ]
     total = pluralise(sum(counts.values()), "message")
     text = f"{total} rejected since the hub started ({join_truncated(sorted(counts))})"
-    suffix = "".join(f", the last: {each}" for each in last)
+    if causes:
+        text += f", the last: {causes[-1]}"
     advice = "find the sender of the rejected messages with edgectl events"
-    yield Problem(Kind.MESSAGES_REJECTED, HUB, "notice", text + suffix, advice)
+    yield Problem(Kind.MESSAGES_REJECTED, HUB, "notice", text, advice)

@@ -42,7 +42,8 @@ def is_tolerated_failure(row: ReplicaRow, deployments: Mapping[str, Deployment])
     deployment = deployments.get(row.deployment)
     if not (deployment and row.job and 0 < row.job.failures <= FUNCTION_FAILURES_TOLERATED):
         return False
-    return any(e.name == row.workload and e.run and e.run.is_function for e in deployment.workloads)
+    spec = deployment.workloads_by_name.get(row.workload)
+    return bool(spec and spec.run and spec.run.is_function)
 
 
 def is_starting_run(row: ReplicaRow, now: float) -> bool:

@@ -28,7 +28,6 @@ from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.api import health_rows, rollout_rows
 from hub.intake.writer import StateWriter
-from hub.keys import links
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 from hub.store.storage_status import read_storage_status
@@ -119,7 +118,7 @@ class AlertEvaluator(Struct, kw_only=True):
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
         can_resolve = STARTUP_KINDS if has_reports else HUB_ALERTS
         can_start = STARTUP_KINDS | VOLUME_KINDS if has_reports else HUB_ALERTS
-        has_documents = state.is_trusted_by_fleet and not state.recovery.is_recovering
+        has_documents = state.can_sign
         if has_documents:
             can_resolve |= DOCUMENT_KINDS
         usable = []
@@ -169,7 +168,7 @@ class AlertEvaluator(Struct, kw_only=True):
         reconnects = {name: writer.reconnect_counts_by_device.get(name, 0) for name in names}
         self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)
         self.restarts = inputs.update_counters(self.restarts, _restarts(writer.state), now)
-        share_links = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        issued = inputs.issued_credentials(snapshot.fleet, writer.share_links, now)
         servers = (
             Credential("server", owner, validity.not_before, validity.not_after)
             for owner, validity in sorted(writer.server_certificates.items())
@@ -184,7 +183,7 @@ class AlertEvaluator(Struct, kw_only=True):
             alert_config_problem=self.config_problem(),
             failing_receivers=self.failing_receivers(),
             dashboard_problem=writer.dashboard_problem,
-            credentials=(*servers, *inputs.issued_credentials(snapshot.fleet, share_links, now)),
+            credentials=(*servers, *issued),
             clock_skews={name: self._clock_skew(name) for name in names},
         )
 
@@ -219,8 +218,7 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
 
 def is_ready_to_evaluate(state: HubState, now: float) -> bool:
     """Return whether all alert rules can run, which requires knowing which devices are online."""
-    is_past_grace = now - state.subscribed_since >= STARTUP_GRACE
-    return state.is_trusted_by_fleet and is_past_grace and not state.recovery.is_recovering
+    return state.can_sign and now - state.subscribed_since >= STARTUP_GRACE
 
 
 def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:

@@ -85,8 +85,8 @@ class DashboardLinkRoutes(Struct):
         return await self.list(request)
 
     def _retained_links(self) -> tuple[ShareLink, ...]:
-        stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
-        return links.retained_share_links(stored, self._writer.state.ledger, self._writer.clock())
+        writer = self._writer
+        return links.retained_share_links(writer.share_links, writer.state.ledger, writer.clock())
 
     def _add(self, link: ShareLink) -> str:
         """Return the encoded links with this one, which replaces an expired link of its name."""

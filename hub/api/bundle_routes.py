@@ -14,7 +14,6 @@ from edge.text_utils import join_truncated
 from hub.api import bundle_rows, requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
-from hub.fleet import devices
 from hub.fleet.rate_limits import ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.placement import offline_sites
@@ -40,12 +39,12 @@ class BundleRoutes(Struct):
         site = request.path_params["name"][:63]
         state = writer.state
         now = writer.clock()
-        statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now).values()
+        statuses = state.device_statuses(now).values()
         members = [each for each in statuses if each.site == site and not each.is_revoked]
         if not members:
             raise requests.not_found(f"site {site!r} has no devices; see `edgectl get nodes`")
         problem = f"cannot export a bundle for site {site}"
-        if state.recovery.is_recovering or not state.is_trusted_by_fleet:
+        if not state.can_sign:
             reason = "the hub signs nothing at the moment; see `edgectl doctor`"
             raise RequestError(HTTPStatus.CONFLICT, "conflict", f"{problem}: {reason}")
         excluded = {e.name: why for e in members if (why := offline_sites.exclusion_reason(e))}

@@ -3,11 +3,10 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge.api.bundles import ExportedDevice, ImportedReport, SiteExport, WorkloadRevision
-from edge.documents import Assignment, Operator, Report, kinds, schemas
+from edge.documents import Assignment, Operator, Report, kinds
 from edge.names import NodeName
 from edge.text_utils import join_truncated
-from edge.trust import Accepted, Refused, Verdict, authority, evidence
-from edge.trust.evidence import Seen
+from edge.trust import Accepted, Refused, Verdict, authority
 from hub.broker import messages, site_messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
@@ -146,7 +145,7 @@ def _needed_workloads(state: HubState, status: DeviceStatus) -> Iterator[Workloa
     healthy = {(each.slot, each.version) for each in status.replicas if each.healthy}
     for place in state.assignments[status.device].replicas:
         name = place.deployment
-        newest = state.ledger.deployments.get(place.deployment)
+        newest = state.ledger.deployments.get(name)
         is_newest = newest is not None and newest.version == place.version
         present = {
             e
@@ -171,9 +170,7 @@ def _device_warnings(members: Sequence[DeviceStatus]) -> Iterator[str]:
     if online := [each.name for each in members if each.is_reporting]:
         effect = "a device that reaches the hub is updated by the hub, and refuses this bundle"
         yield f"the hub still sees {join_truncated(online)} online; {effect}"
-    reports = (each.latest.report for each in members if each.latest)
-    unable = [e.node for e in reports if PACKS_FEATURE not in schemas.reported_features(e.schemas)]
-    if unable:
+    if unable := [each.name for each in members if PACKS_FEATURE not in each.features]:
         yield f"{join_truncated(unable)} cannot read the bundle's images: zstd is not installed"
 
 
@@ -192,13 +189,12 @@ def _rollout_warnings(
     state: HubState, rollout: RolloutState, nodes: set[NodeName]
 ) -> Iterator[str]:
     scope = rollout.scope
-    settings = rollout.spec.rollout
-    name = rollout.scope.deployment
+    name = scope.deployment
     local = [unit for unit in scope.units if unit.node in nodes]
     pending = [unit for unit in local if unit.running != scope.version and not unit.bad]
-    if local and rollout.step.memory.is_rollback:
+    if local and rollout.is_rollback:
         yield f"{name}: revision {scope.version} was rolled back; the bundle has {scope.fallback}"
-    if not pending or rollout.step.memory.is_rollback:
+    if not pending or rollout.is_rollback:
         return
     if rollout.is_held:
         yield f"{name}: the rollout is paused, so the bundle does not advance it"
@@ -214,9 +210,7 @@ def _rollout_warnings(
     for wave in sorted({unit.wave for unit in pending}):
         proofs = state.evidence[name].waves.get(wave, ())
         passing = {each.node for each in proofs} | {each.node for each in local}
-        seen = [Seen(node=node, proved=True) for node in passing]
-        is_promoted = scope.control is not None and scope.control.wave >= wave
-        if not (is_promoted or evidence.is_enough(name, settings, wave, seen)):
+        if not rollout.can_open_wave(wave, passing):
             waiting = join_truncated(sorted({e.node for e in pending if e.wave == wave}))
             why = f"too few devices of wave {wave} have passed or are at this site"
             advice = f"wait, deploy again or run `edgectl rollout promote {name}`; then export"

@@ -5,7 +5,6 @@ Both are plain HTTPS requests, so a remote call works through any proxy that `ed
 """
 
 import asyncio
-from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 
@@ -16,7 +15,6 @@ from starlette.responses import Response
 from edge import audit, decoding, envelope
 from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
-from edge.documents import schemas
 from edge.errors import RequestError, WireError
 from edge.names import Counter
 from edge.remote import frames, handshake
@@ -27,7 +25,9 @@ from hub.api.permissions import Access
 from hub.api.polling import LongPoller
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
+from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
+from hub.keys import readers
 from hub.store.records import WriteBatch
 
 REQUEST_BODY_MAX_BYTES = 512 * 1024  # bytes: several of the largest frames, in base64
@@ -85,12 +85,12 @@ class RemoteCallRoutes:
         errors=CALL_ERRORS,
     )
     async def receive_frames(self, request: Request) -> Response:
-        node, number = (request.path_params[each] for each in ("name", "call"))
+        node = request.path_params["name"]
         after = requests.get_int_query_param(request, "after", 0)
         loop = asyncio.get_running_loop()
         calls = self.writer.calls
         ends_at = loop.time() + min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
-        call = _parse_call_id(number)
+        call = _parse_call_id(request.path_params["call"])
         while True:
             self._require_callable(node)
             mailbox = calls.find(call, node)
@@ -100,9 +100,7 @@ class RemoteCallRoutes:
             remaining = ends_at - loop.time()
             if remaining <= 0 or self.poll.is_closing:
                 return requests.as_json(Inbound(last=mailbox.last))
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining, DEVICE_ONLINE_CHECK_INTERVAL)):
-                    await mailbox.has_frames.wait()
+            await wait_for_event(mailbox.has_frames, min(remaining, DEVICE_ONLINE_CHECK_INTERVAL))
 
     def _require_callable(self, node: str) -> None:
         """Refuse a remote call (exec, logs) to a device that is unknown, offline or too old."""
@@ -115,18 +113,16 @@ class RemoteCallRoutes:
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
             raise RequestError(HTTPStatus.CONFLICT, "not-connected", problem)
-        if latest and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA:
+        if latest and latest.schema < REMOTE_CALL_MIN_SCHEMA:
             problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
             raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
 
     def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
         """Open a remote call on its first frame; for later frames, check that the call exists."""
         calls = self.writer.calls
-        trust = self.writer.state.ledger.trust
         if frame.kind == frames.CLIENT_HELLO_FRAME:
             calls.open(frame.call, node, self.writer.clock())
-            operators = trust.operators if trust else ()
-            name = next((each.name for each in operators if each.key == operator_key), operator_key)
+            name = readers.operator_name(self.writer.state.ledger, operator_key) or operator_key
             text = f"{name} opened a remote call such as logs or exec (end-to-end encrypted)"
             self.writer.emit_event("call", node, text, node=node, operator=name)
         else:
@@ -151,7 +147,7 @@ class RemoteCallRoutes:
             if (record.fleet, record.node, record.call) != expected:
                 raise requests.malformed_request_error("the audit record is for another call")
             latest = state.reports.get(state.ledger.names[node])
-            if latest and schemas.reported_schema(latest.report.schemas) >= AUDIT_CHECK_MIN_SCHEMA:
+            if latest and latest.schema >= AUDIT_CHECK_MIN_SCHEMA:
                 digest = audit.call_digest(operator_key, record.action, record.target)
         if not (record and digest and record.action in audit.READ_ONLY_CALLS):
             item = AuditItem(

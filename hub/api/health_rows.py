@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from edge.documents import Report
 from edge.health import FleetRows, secrets
 from edge.names import deployment_of
 from edge.trust import succession
 from hub.api import rollout_rows, rows
 from hub.api.rollout_rows import RolloutSnapshot
+from hub.fleet.devices import DeviceStatus
 from hub.store.state import HubState
 from hub.upgrades.models import UpgradePlan
 
@@ -21,7 +21,7 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
     incomplete = {deployment_of(each.slot) for each in view.placement.unplaced}
     incomplete.update(each.deployment for each in view.placement.unmatched)
     approved = (e for e in view.statuses.values() if e.is_approved and not e.is_revoked)
-    reported = ((each.name, _versions(each.latest.report)) for each in approved if each.latest)
+    reported = ((each.name, _versions(each)) for each in approved if each.latest)
     return FleetRows(
         now=now,
         ledger=ledger,
@@ -44,13 +44,13 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
     )
 
 
-def _versions(report: Report) -> Iterator[tuple[str, int]]:
-    return ((each.stream, each.version) for each in report.held)
+def _versions(device: DeviceStatus) -> Iterator[tuple[str, int]]:
+    return ((each.stream, each.version) for each in device.held)
 
 
 def _lapsed_rollbacks(state: HubState, now: float) -> Iterator[tuple[str, str]]:
     for name, rollout in state.rollout_states.items():
-        if not rollout.step.memory.is_rollback:
+        if not rollout.is_rollback:
             continue
         old = state.cache.history.revision(name, rollout.spec.newest.fallback)
         if old and (why := succession.lapsed_rollback_target(old.envelope, state.ledger, now)):

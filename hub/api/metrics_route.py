@@ -65,16 +65,17 @@ class MetricsRoutes(Struct):
 
     async def _exposition(self) -> MetricsPage:
         exposition = MetricsPage()
-        view = self._writer.state.view(self._writer.clock())
+        now = self._writer.clock()
+        view = self._writer.state.view(now)
         metrics.add_hub_metrics(exposition, self._version, self._writer.backlog.counters)
         metrics.add_deployment_metrics(exposition, rows.deployment_rows(view))
-        upgrade = self._writer.state.plan_upgrade(view.statuses, self._writer.clock())
+        upgrade = self._writer.state.plan_upgrade(view.statuses, now)
         metrics.add_upgrade_metrics(exposition, upgrade.progress)
         units = replication.replicated_units(
             view.targets.deployments,
             view.statuses.values(),
             view.placement.places,
-            self._writer.clock(),
+            now,
             view.targets.previous,
         )
         metrics.add_replication_metrics(exposition, units)

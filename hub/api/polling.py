@@ -8,7 +8,6 @@ most a tenth of the time, however often devices report.
 import asyncio
 import hashlib
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TypeVar
 
 import msgspec
@@ -17,7 +16,7 @@ from msgspec import Struct
 from edge.api.nodes import Nodes
 from edge.api.telemetry import Figures
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
-from hub.intake.work_queue import ChangeNotifier
+from hub.intake.work_queue import ChangeNotifier, wait_for_event
 from hub.store.state import FleetView
 
 LONG_POLL_REFRESH_INTERVAL = 5.0
@@ -125,9 +124,7 @@ class LongPoller(Struct, kw_only=True):
         remaining = ends_at - asyncio.get_running_loop().time()
         if remaining <= 0 or self.is_closing:
             return False
-        with suppress(TimeoutError):
-            async with asyncio.timeout(min(remaining, LONG_POLL_REFRESH_INTERVAL)):
-                await latest.wait()
+        await wait_for_event(latest, min(remaining, LONG_POLL_REFRESH_INTERVAL))
         return True
 
     def close(self) -> None:

@@ -14,7 +14,7 @@ explains them. This module decides nothing: `hub.intake.writer` verifies posted 
 import asyncio
 import os
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
@@ -73,9 +73,9 @@ from hub.api.permissions import Access
 from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON_MEDIA_TYPE
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions
-from hub.fleet import devices
+from hub.fleet.document_cache import CachedDocument
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
-from hub.intake.bundles import HTTP_STATUSES
+from hub.intake.bundles import http_status
 from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
 from hub.keys import authority, enrolment
@@ -203,9 +203,7 @@ class Api:
     )
     async def get_trust_documents(self, request: Request) -> Response:
         since = requests.get_int_query_param(request, "since", 0)
-        stored = self._writer.state.cache.trust_documents_after(since)
-        body = envelope.bundle(each.envelope for each in stored)
-        return Response(body, media_type=JSON_MEDIA_TYPE)
+        return _bundle_response(self._writer.state.cache.trust_documents_after(since))
 
     @Route(
         "GET /v1/revocation",
@@ -228,8 +226,7 @@ class Api:
 
     def _public_document(self, stream: str) -> Response:
         stored = self._writer.state.cache.get(stream)
-        body = envelope.bundle([stored.envelope] if stored else [])
-        return Response(body, media_type=JSON_MEDIA_TYPE)
+        return _bundle_response([stored] if stored else [])
 
     @Route(
         "GET /v1/crl",
@@ -302,14 +299,13 @@ class Api:
     async def list_signed_documents(self, request: Request) -> Response:
         if requests.UPCOMING_DEPLOY_HEADER in request.headers and not request.state.restricted:
             self._writer.queue.deploy_started.set()
-        prefix, after = (requests.get_query_param(request, name) for name in ("prefix", "after"))
+        prefix = requests.get_query_param(request, "prefix")
+        after = requests.get_query_param(request, "after")
         await self._writer.roll_back()  # or edgectl would cache a lost revision
         state = self._writer.state
         is_visible = partial(permissions.may_read_document, request.state.restricted, state.ledger)
         result, following = state.cache.page(prefix, after, is_visible)
-        body = envelope.bundle(each.envelope for each in result)
-        headers = {"Tutti-Next": following} if following else {}
-        return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
+        return _bundle_response(result, {"Tutti-Next": following} if following else None)
 
     @Route(
         "GET /v1/challenge",
@@ -341,8 +337,7 @@ class Api:
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
             self._writer.backlog.record_rejected_message(refused, now)
-            status = HTTP_STATUSES.get(refused.reason, HTTPStatus.FORBIDDEN)
-            raise RequestError(status, refused.reason, refused.problem)
+            raise RequestError(http_status(refused), refused.reason, refused.problem)
         self._rate_limits.refund_token(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
@@ -398,7 +393,8 @@ class Api:
         ],
     )
     async def latest_metrics(self, request: Request) -> Response:
-        after, keys = (requests.get_query_param(request, name) for name in ("after", "keys"))
+        after = requests.get_query_param(request, "after")
+        keys = requests.get_query_param(request, "keys")
         history = self._writer.history
         limit = _page_size(request)
 
@@ -566,8 +562,7 @@ class Api:
         def render() -> UpgradeProgress:
             state = self._writer.state
             now = self._writer.clock()
-            statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
-            return state.plan_upgrade(statuses, now).progress
+            return state.plan_upgrade(state.device_statuses(now), now).progress
 
         return await self._poll(request, render)
 
@@ -714,6 +709,13 @@ ROUTE_GROUPS = (
     RemoteCallRoutes,
 )
 """The classes with handlers. `Api` has an instance of each of the others as an attribute."""
+
+
+def _bundle_response(
+    documents: Iterable[CachedDocument], headers: dict[str, str] | None = None
+) -> Response:
+    body = envelope.bundle(each.envelope for each in documents)
+    return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
 
 
 def _page_size(request: Request) -> int:

@@ -30,7 +30,7 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
-from edge.documents import compatible, schemas
+from edge.documents import Deployment, compatible, schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
@@ -117,7 +117,6 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
 
 def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     """Return the part of `node_row` that `edge.health` reads, which the hub builds all the time."""
-    report = device.report
     facts = device.facts
     link = device_connectivity(view, device)
     return NodeRow(
@@ -129,7 +128,7 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         state=device_state(device, link),
         last_seen=device.last_seen,
         cdi_problems=facts.cdi_problems if facts else (),
-        trouble=facts.trouble if facts else "",
+        trouble=device.not_ready_reason,
         firewall=facts.firewall if facts else "",
         scheduling=device.scheduling,
         approved=device.is_approved,
@@ -139,7 +138,7 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         reason=link.reason or view.alarms.get(device.device, "") or device.not_ready_reason,
         schema=device.schema,
         volumes=_volumes(device),
-        features=schemas.reported_features(report.schemas) if report else (),
+        features=device.features,
         data=_data_rows(device.data),
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
     )
@@ -361,9 +360,13 @@ def _replicas_on(
 def _runs_compatible_copy(view: FleetView, device: DeviceStatus, status: ReplicaStatus) -> bool:
     """Return whether a downgraded device runs a replica from its revision's copy for 0.2.0."""
     revision = view.cache.history.deployment(status.deployment, status.version)
-    if revision is None or not revision.compatible or device.schema >= schemas.newest_schema():
-        return False
-    return device.schema < schemas.required_schema(revision)[0]
+    return bool(revision and revision.compatible and _is_too_old(device, revision))
+
+
+def _is_too_old(device: DeviceStatus, revision: Deployment) -> bool:
+    """Return whether a device has reported that its version cannot read a revision."""
+    is_older = 0 < device.schema < schemas.newest_schema()  # spares the slow check
+    return is_older and device.schema < schemas.required_schema(revision)[0]
 
 
 def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
@@ -386,12 +389,7 @@ def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
 def _unreported_status(view: FleetView, device: DeviceStatus, place: ReplicaPlace) -> ReplicaStatus:
     """Return the status of an assigned replica that its device does not report."""
     document = view.ledger.deployments.get(place.deployment)
-    if (
-        document is not None
-        and document.version == place.version
-        and 0 < device.schema < schemas.newest_schema()
-        and device.schema < schemas.required_schema(document)[0]
-    ):
+    if document and document.version == place.version and _is_too_old(device, document):
         problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
         return _waiting(place, f"{problem}; upgrade the device, or deploy again")
     assignment = view.cache.get(f"assignment/{device.device}")

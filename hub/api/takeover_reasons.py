@@ -49,7 +49,8 @@ class FailoverCandidates:
             secrets = inputs.sealed.get(device.device, frozenset())
             view = devices.to_scheduler_node(device, secrets, lapsed=inputs.lapsed)
             self._held |= held
-            self._held_undrained |= held if device.scheduling != "drained" else set()
+            if device.scheduling != "drained":
+                self._held_undrained |= held
             self._loads.append((view, _load(held, inputs)))
 
     def reasons(self, slot: Slot, *, is_drained: bool = False) -> Mapping[NodeName, str]:

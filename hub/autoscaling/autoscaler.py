@@ -73,10 +73,10 @@ class _Replica(Struct, frozen=True, gc=False):
     @property
     def status(self) -> ReplicaStatus | None:
         """Return the replica's status at its assigned revision, if its device is online."""
-        latest = self.node.latest if self.node.is_reporting else None
+        if not self.node.is_reporting:
+            return None
         key = (self.place.slot, self.place.version)
-        reported = latest.report.replicas if latest else ()
-        return next((e for e in reported if (e.slot, e.version) == key), None)
+        return next((e for e in self.node.replicas if (e.slot, e.version) == key), None)
 
 
 def decide_replica_counts(

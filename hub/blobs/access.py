@@ -70,7 +70,7 @@ def image_uses(deployment: Deployment) -> Iterator[ImageUse]:
 
 def kept_image_uses(state: HubState, name: str) -> Iterator[ImageUse]:
     """Yield the `on_hub` images of a deployment's kept revisions, newest first."""
-    for revision in reversed(list(state.cache.history.revisions(name))):
+    for revision in reversed(state.cache.history.revisions(name)):
         if isinstance(revision.document, Deployment):
             yield from image_uses(revision.document)
 

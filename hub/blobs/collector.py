@@ -45,7 +45,7 @@ class GarbageCollector:
         self.references = retention.needed_references(state, self.references)
         before = self.collected_at
         self.collected_at = time.monotonic()
-        if state.is_trusted_by_fleet and not state.recovery.is_recovering:
+        if state.can_sign:
             try:
                 await asyncio.to_thread(self.sweep, self.collected_at - before)
             except OSError as error:
@@ -54,7 +54,7 @@ class GarbageCollector:
     def sweep(self, elapsed: float) -> None:
         """Add ``elapsed`` seconds to the age of each unused file, and delete the expired ones."""
         store = self._store
-        folder = Path(self._store.folder)
+        folder = Path(store.folder)
         if not folder.exists():
             return
         with store.lock():
@@ -79,7 +79,7 @@ class GarbageCollector:
     def _unused_files(self, images: Collection[str]) -> dict[str, int]:
         """Return the modification times of unused records, uploads and leftovers of crashes."""
         store = self._store
-        folder = Path(self._store.folder)
+        folder = Path(store.folder)
         records = filter(None, map(store.read_image_record, images))
         used = {*images, *(layer.digest for each in records for layer in each.layers)}
         unused = {}

@@ -22,7 +22,7 @@ def reported_releases(state: HubState) -> dict[str, UpgradeStatus]:
 def releases_for_device(state: HubState, device: str, image_id: str) -> list[str]:
     """Return a release that a device may read, followed by its possible bases; otherwise none."""
     ledger = state.ledger
-    upgrade = state.ledger.upgrade
+    upgrade = ledger.upgrade
     latest = state.reports.get(device)
     if upgrade is None or ledger.is_revoked(device) or not ledger.may_run(device):
         return []

@@ -60,5 +60,8 @@ def remove_if_damaged(store: BlobStore, digest: str) -> bool:
     with store.lock():
         if path.stat().st_ino == inode:  # otherwise an upload has just replaced it
             # An image's record stays, because it protects the layers from garbage collection.
-            store.remove_blob(digest) if blob else path.unlink()
+            if blob:
+                store.remove_blob(digest)
+            else:
+                path.unlink()
     return True

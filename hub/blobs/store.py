@@ -191,14 +191,14 @@ class BlobStore(Struct, frozen=True):
         under_limit = self.max_bytes - self.used_bytes()
         spare = self.spare_disk_bytes()
         lacking = needed - min(under_limit, spare)
-        deltas = _stat_files(Path(self.folder, "deltas")) if lacking > 0 else ()
+        if lacking <= 0:
+            return
+        deltas = _stat_files(Path(self.folder, "deltas"))
         for path, status in sorted(deltas, key=lambda each: each[1].st_mtime):
             path.unlink(missing_ok=True)
             lacking -= status.st_size
             if lacking <= 0:
-                break
-        if lacking <= 0:
-            return
+                return
         if under_limit < spare:
             problem = f"the image store has reached its limit of {format_size(self.max_bytes)}"
             advice = "raise `blobs_max` in hub.toml and restart the hub"

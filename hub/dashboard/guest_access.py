@@ -100,10 +100,9 @@ class SharedDashboardApp:
         raise RequestError(HTTPStatus.UNAUTHORIZED, "no-link", f"{reason}; {NEW_LINK_HINT}")
 
     def _find(self, secret: str) -> ShareLink | None:
-        stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
-        now = self._writer.clock()
-        ledger = self._writer.state.ledger
-        return links.find_share_link(links.valid_share_links(stored, ledger, now), secret)
+        writer = self._writer
+        valid = links.valid_share_links(writer.share_links, writer.state.ledger, writer.clock())
+        return links.find_share_link(valid, secret)
 
 
 async def _refused(_request: Request, error: Exception) -> Response:

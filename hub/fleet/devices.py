@@ -77,6 +77,11 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     suspects: tuple[Neighbour, ...] = ()
     """The neighbouring devices that the report lists in any state other than alive."""
 
+    @property
+    def schema(self) -> int:
+        """Return the newest document schema version that the device supports."""
+        return schemas.reported_schema(self.report.schemas)
+
 
 class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
     """Whether a device is online according to its last MQTT message, and when that arrived."""
@@ -164,7 +169,11 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def schema(self) -> int:
         """Return the document schema version the device supports, or 0 until it reports."""
-        return schemas.reported_schema(self.latest.report.schemas) if self.latest else 0
+        return self.latest.schema if self.latest else 0
+
+    @property
+    def features(self) -> tuple[str, ...]:
+        return schemas.reported_features(self.latest.report.schemas) if self.latest else ()
 
     @property
     def volumes(self) -> tuple[VolumeStatus, ...] | None:
@@ -219,8 +228,7 @@ def common_schema_version(ledger: Ledger, reports: Mapping[str, ReceivedReport])
     Devices write their status reports in this version, because they read each other's reports
     during rollouts.
     """
-    valid = (each.report for device, each in reports.items() if not ledger.is_revoked(device))
-    supported = (schemas.reported_schema(report.schemas) for report in valid)
+    supported = (each.schema for device, each in reports.items() if not ledger.is_revoked(device))
     return min((schemas.newest_schema(), *supported))
 
 

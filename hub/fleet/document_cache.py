@@ -42,10 +42,9 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     def matches_digest(self) -> bool:
         """Return whether the document's signed content matches its recorded digest."""
         try:
-            sealed = envelope.decode(self.envelope)
+            return envelope.decode(self.envelope).digest == self.digest
         except WireError:
             return False
-        return envelope.digest(sealed.payload_type, sealed.body) == self.digest
 
 
 class DocumentCache(Struct):

@@ -235,7 +235,7 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
     Each maps to the names of the devices that it cannot reach.
     """
     connected = site.connected
-    parts = _partitions(site, connected)
+    parts = _partitions(site)
     most = max((len(part) for part in parts), default=0)
     largest = [part for part in parts if len(part) == most]
     unreachable: dict[str, list[str]] = {}
@@ -246,19 +246,19 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
     return unreachable
 
 
-def _partitions(site: _Site, connected: Mapping[str, DeviceStatus]) -> list[set[str]]:
+def _partitions(site: _Site) -> list[set[str]]:
     """Group the connected devices into partitions that cannot reach each other."""
     broken = {
         frozenset({each.device, device})
         for device, reports in site.observations.items()
-        if device in connected
+        if device in site.connected
         for each in reports
         if each.neighbour.state in UNREACHABLE_STATES
     }
     if not broken:
-        return [set(connected)]
+        return [set(site.connected)]
     parts: list[set[str]] = []
-    remaining = set(connected)
+    remaining = set(site.connected)
     while remaining:
         part = _reachable(min(remaining), remaining, broken)
         remaining -= part

@@ -60,7 +60,7 @@ class RevisionHistory:
         """Return one signed revision of a deployment, if it is still in the history."""
         return self.by_deployment.get(name, {}).get(version)
 
-    def revisions(self, name: str) -> Iterable[SignedRevision]:
+    def revisions(self, name: str) -> list[SignedRevision]:
         """Return a deployment's kept revisions, oldest first."""
         by_number = self.by_deployment.get(name, {})
         return [by_number[version] for version in sorted(by_number)]

@@ -32,7 +32,7 @@ from edge.documents import (
     kinds,
 )
 from edge.errors import WireError
-from edge.trust import Accepted, Known, Refused, grants, judge, succession
+from edge.trust import Accepted, Known, Refused, Verdict, grants, judge, succession
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.upgrades import releases
 from hub.blobs import access
@@ -76,7 +76,7 @@ class CertificateSubject(Struct, frozen=True, kw_only=True):
 class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     """The verification results of a batch of signed documents, one for each document."""
 
-    verdicts: tuple[Accepted | Known | Refused, ...]
+    verdicts: tuple[Verdict, ...]
 
     @property
     def accepted_documents(self) -> tuple[Accepted, ...]:
@@ -145,7 +145,7 @@ def verify_and_apply_documents(
 
     ``bearer`` is the subject of the client certificate that was sent with them, if any.
     """
-    verdicts: list[Accepted | Known | Refused] = []
+    verdicts: list[Verdict] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now)
         verdict = succession.accept_countersignature(verdict, state.ledger, now)
@@ -172,7 +172,7 @@ def accept_recovered_documents(
     certificate. That device's own enrolment is accepted even if its join token has expired since,
     because the certificate proves that it enrolled in time.
     """
-    verdicts: list[Accepted | Known | Refused] = []
+    verdicts: list[Verdict] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now, is_held=True)
         member = verdict.document if isinstance(verdict, Accepted) else None
@@ -232,8 +232,8 @@ def affected_nodes(bundle: DocumentBatchResult, state: HubState) -> frozenset[st
             case Member():
                 names.add(verdict.document.name)
             case Secret():
-                member = state.ledger.members.get(verdict.document.recipient)
-                names.update([member.member.name] if member else [])
+                if enrolled := state.ledger.members.get(verdict.document.recipient):
+                    names.add(enrolled.member.name)
             case Revocation():
                 names.update(enrolment.revoked_device_names(state.ledger))
             case Deployment() | Tombstone():
@@ -263,7 +263,7 @@ def _recipients(state: HubState, stream: str) -> Iterable[str]:
     return ()
 
 
-def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Result:
+def to_api_result(verdict: Verdict, certificate: bytes = b"") -> Result:
     """Convert a document's verification result into its API form."""
     if isinstance(verdict, Refused):
         return Result(

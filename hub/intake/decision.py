@@ -201,11 +201,15 @@ def next_freshness_timestamp(ledger: Ledger, now: float, term: int = 1) -> Beaco
     head = ledger.head("beacon")
     return Beacon(
         fleet=ledger.fleet,
-        generation=ledger.trust.generation if ledger.trust else 1,
+        generation=_generation(ledger),
         term=term,
         seq=head.counter[-1] + 1 if head else 1,
         at=now,
     )
+
+
+def _generation(ledger: Ledger) -> int:
+    return ledger.trust.generation if ledger.trust else 1
 
 
 class _FleetSnapshot(Struct, frozen=True, kw_only=True):
@@ -218,7 +222,7 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
     scales: AutoscalerStatuses
     sizes: replica_counts.ReplicaCounts
     exported: frozenset[str]
-    """IDs of the devices for which an offline bundle is being exported."""
+    """The names of the devices for which an offline bundle is being exported."""
     awaited: frozenset[str]
     """IDs of the other devices that have not connected since their bundle was exported."""
 
@@ -236,15 +240,16 @@ def _revisions(
         }
     if not snapshot.exported:
         return revisions
-    nodes = {name for name, each in snapshot.statuses.items() if each.device in snapshot.exported}
-    return revisions | manager.revisions_ahead(rollouts.values(), nodes, snapshot.holders)
+    return revisions | manager.revisions_ahead(
+        rollouts.values(), snapshot.exported, snapshot.holders
+    )
 
 
 def _snapshot(state: HubState, now: float, exported: frozenset[str]) -> _FleetSnapshot:
     reports = [each.report for each in state.reports.values()]
     taken = takeovers.find_new_failovers(state.ledger, state.slot_owners, reports, state.targets)
     last = state.assignments.values()
-    statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
+    statuses = state.device_statuses(now)
     awaited = offline_sites.awaited_devices(state.assignments, state.reports) - exported
     if awaited or exported:
         statuses = offline_sites.as_offline(statuses, awaited | exported)
@@ -265,7 +270,7 @@ def _snapshot(state: HubState, now: float, exported: frozenset[str]) -> _FleetSn
         reports=reports,
         taken_over=taken,
         holders=holders,
-        exported=exported,
+        exported=frozenset(name for name, each in statuses.items() if each.device in exported),
         awaited=awaited,
     )
 
@@ -295,7 +300,7 @@ def _schedule(
     desired = DesiredPlacement(
         deployments=targets.deployments,
         places=placed.places,
-        generation=ledger.trust.generation if ledger.trust else 1,
+        generation=_generation(ledger),
         term=state.term,
         stale_terms=state.stale_terms,
         rolling=targets.rolling,
@@ -309,8 +314,10 @@ def _schedule(
         for name, each in state.rollout_records.items()
         if name in targets.previous and each.version == targets.deployments[name].version
     }
-    fleet = units.take_fleet_snapshot(inputs) if targets.previous else None
-    refills = empty_waves.refill_waves(targets, waves, fleet, views, settled) if fleet else {}
+    refills = {}
+    if targets.previous:
+        fleet = units.take_fleet_snapshot(inputs)
+        refills = empty_waves.refill_waves(targets, waves, fleet, views, settled)
     return placed, inputs, replace(desired, places=settled | refills, refills=refills)
 
 
@@ -338,12 +345,9 @@ def _place(
         return owner.term if owner else 0
 
     views = [data_moves.without_old_handovers(each, term_of) for each in views]
-    if snapshot.exported:
-        nodes = {e.name for e in snapshot.statuses.values() if e.device in snapshot.exported}
-        views = [replace(each, reporting=True) if each.name in nodes else each for each in views]
-    return placement.assign(targets.deployments.values(), views, current), {
-        e.name: e for e in views
-    }
+    views = [replace(e, reporting=True) if e.name in snapshot.exported else e for e in views]
+    placed = placement.assign(targets.deployments.values(), views, current)
+    return placed, {each.name: each for each in views}
 
 
 def _stored_data(
@@ -398,7 +402,7 @@ def _site_plan_input(
     ledger = state.ledger
     return site_plans.FailoverPlanInput(
         fleet=ledger.fleet,
-        generation=ledger.trust.generation if ledger.trust else 1,
+        generation=_generation(ledger),
         statuses=statuses,
         targets=targets,
         assignments=_assignments_after(state, plan),

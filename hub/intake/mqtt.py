@@ -19,7 +19,6 @@ from msgspec import Struct, field, structs
 from edge import decoding, text_utils, topics
 from edge.api.hub import Event
 from edge.documents import Report, schemas
-from edge.errors import WireError
 from edge.events.details import EVENT_BYTES_MAX, DeviceEvent, rate_limit_group
 from edge.mqtt.events import MqttMessage
 from edge.mqtt.messages import NodeStatus
@@ -226,8 +225,10 @@ class MessageHandler(Struct, kw_only=True):
             != (after.facts, report.address, report.volumes, after.report.schemas)
         )
         previous = before.report if before else None
-        schema = schemas.reported_schema(previous.schemas) if previous else schemas.newest_schema()
+        schema = before.schema if before else schemas.newest_schema()
         events = self._lost_document_events(state, report, now)
+        if previous:
+            events += self._route_events(state, previous, now)
         return MessageEffects(
             node=report.node,
             reported=report.device,
@@ -242,9 +243,9 @@ class MessageHandler(Struct, kw_only=True):
             or secret_rotation.report_affects_rotation(state.rotations, previous, report)
             or _affects_upgrade(state, previous, after.report)
             or (came_back and self._is_waited_for(state, report.device)),
-            needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
+            needs_fleet_publish=after.schema != schema,
             is_change=True,
-            events=(*events, *(self._route_events(state, previous, now) if previous else ())),
+            events=events,
         )
 
     def _route_events(self, state: HubState, before: Report, now: float) -> tuple[Event, ...]:
@@ -342,9 +343,8 @@ class MessageHandler(Struct, kw_only=True):
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
     ) -> MessageEffects:
         device = state.ledger.names[node]
-        try:
-            status = _decode(message.payload, MAX_STATUS_MESSAGE_BYTES, NodeStatus)
-        except WireError:
+        status = _decode(message.payload, MAX_STATUS_MESSAGE_BYTES, NodeStatus)
+        if status is None:
             return self._refuse("status", "malformed")
         if status.state == "online":
             came_back = self._set_online(state, node, message, now)
@@ -377,9 +377,8 @@ class MessageHandler(Struct, kw_only=True):
     def _event(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
     ) -> MessageEffects:
-        try:
-            device_event = _decode(message.payload, EVENT_BYTES_MAX, DeviceEvent)
-        except WireError:
+        device_event = _decode(message.payload, EVENT_BYTES_MAX, DeviceEvent)
+        if device_event is None:
             return self._refuse("event", "malformed")
         group = rate_limit_group(device_event.kind, device_event.run)
         if not self.event_limiter.take(f"{node} {group}".rstrip(), now):
@@ -463,10 +462,11 @@ def _record_load(state: HubState, node: NodeName, metrics: MetricsMessage, now: 
     return scaling.tracker.record_cpu_usage(node, used.last / 100 * latest.facts.cpus, now)
 
 
-def _decode(payload: bytes, limit: int, message_type: type[DecodedMessageT]) -> DecodedMessageT:
-    if len(payload) > limit:
-        raise WireError(f"cannot read a message of {len(payload)} bytes: the limit is {limit}")
-    return decoding.decode(payload, message_type, "cannot read a message")
+def _decode(
+    payload: bytes, limit: int, message_type: type[DecodedMessageT]
+) -> DecodedMessageT | None:
+    """Return None if a message is too large or malformed."""
+    return decoding.try_decode(payload, message_type) if len(payload) <= limit else None
 
 
 def _is_moving_data(state: HubState, device: str) -> bool:

@@ -63,9 +63,7 @@ def _version_problem(state: HubState, release: Deployment) -> str:
     needed = schemas.required_schema(release)[0]
     nodes = {node for slot, node in places.items() if deployment_of(slot) == release.name}
     reports = (state.reports.get(state.ledger.names.get(node, "")) for node in sorted(nodes))
-    old = join_truncated(
-        e.report.node for e in reports if e and schemas.reported_schema(e.report.schemas) < needed
-    )
+    old = join_truncated(e.report.node for e in reports if e and e.schema < needed)
     return old and f"Tutti on {old} is too old for releases; upgrade it first"
 
 
@@ -98,7 +96,8 @@ def _image_problem(
 
 def _kept_workloads(history: RevisionHistory, names: Iterable[str]) -> Iterator[Workload]:
     for revision in (each.document for name in names for each in history.revisions(name)):
-        yield from revision.workloads if isinstance(revision, Deployment) else ()
+        if isinstance(revision, Deployment):
+            yield from revision.workloads
 
 
 def _digests(variants: Iterable[PlatformImage]) -> set[str]:

@@ -37,7 +37,7 @@ from hub.intake.decision_events import PendingEvent
 from hub.intake.mqtt import MessageEffects, MessageHandler
 from hub.intake.recovery_requests import LostDocumentRecovery
 from hub.intake.work_queue import ChangeNotifier, WorkQueue
-from hub.keys import identity
+from hub.keys import identity, links
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
 from hub.rollouts import health_reports, manager, outcomes, secret_rotation
@@ -166,6 +166,11 @@ class StateWriter:
         """Return how often each device reconnected since the hub started, by name."""
         return self._handler.reconnects
 
+    @property
+    def share_links(self) -> tuple[links.ShareLink, ...]:
+        """Return the stored dashboard links, including those that are no longer valid."""
+        return links.decode_share_links(self.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+
     def get_db_metadata(self, key: str) -> str:
         """Return a value from the database's key-value metadata table, or "" if absent."""
         return self._meta.get(key, "")
@@ -243,7 +248,7 @@ class StateWriter:
 
     async def sign_freshness_timestamp(self) -> None:
         """Sign and publish the timestamp that shows devices that their desired state is current."""
-        if not self.state.is_trusted_by_fleet or self.state.recovery.is_recovering:
+        if not self.state.can_sign:
             return
         async with self._writing():
             now = self.clock()
@@ -420,9 +425,10 @@ class StateWriter:
             self.changes.notify()
         if evidence != self.state.evidence:
             self.queue.publish(*manager.nodes_on_wrong_revision(decided.rollout_states.values()))
-            ledger = self.state.ledger
-            changed = decided.new_evidence
-            self.queue.publish(*health_reports.possible_standby_nodes(ledger, changed))
+            standbys = health_reports.possible_standby_nodes(
+                self.state.ledger, decided.new_evidence
+            )
+            self.queue.publish(*standbys)
         return signed
 
     def _after_commit(
@@ -506,13 +512,17 @@ def _batch(
 ) -> WriteBatch:
     """Build one database transaction with the accepted documents and scheduling decision."""
     rows = tuple(records.accepted_document_row(each, now) for each in accepted)
-    return WriteBatch(
-        documents=(*rows, *(_stored(each, now) for each in signed)),
-        slot_owners=decided.plan.slot_owners if decided else {},
-        rollouts=decided.rollout_records if decided else {},
-        evidence=decided.new_evidence if decided else {},
-        certificates=issued,
-        meta=outcomes.encode_rolled_back(decided.rolled_back) if decided else {},
+    batch = WriteBatch(
+        documents=(*rows, *(_stored(each, now) for each in signed)), certificates=issued
+    )
+    if decided is None:
+        return batch
+    return replace(
+        batch,
+        slot_owners=decided.plan.slot_owners,
+        rollouts=decided.rollout_records,
+        evidence=decided.new_evidence,
+        meta=outcomes.encode_rolled_back(decided.rolled_back),
     )
 
 

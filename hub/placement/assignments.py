@@ -328,8 +328,7 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
 
 
 def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
-    others = deployment.workloads if deployment else ()
-    return all(each.name != workload.name for each in others)
+    return deployment is None or workload.name not in deployment.workloads_by_name
 
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
@@ -358,9 +357,10 @@ def _new_owners(
         if "@" in slot:
             continue
         owner = previous.get(slot)
-        highest = max(owner.term if owner else 0, reported.get(slot, 0))
-        stays = owner is not None and owner.node == node
-        owners[slot] = owner if owner and stays else ReplicaOwner(node=node, term=highest + 1)
+        if owner is None or owner.node != node:
+            highest = max(owner.term if owner else 0, reported.get(slot, 0))
+            owner = ReplicaOwner(node=node, term=highest + 1)
+        owners[slot] = owner
     return owners
 
 
@@ -453,8 +453,8 @@ def _with_finished_runs(
     nodes = previous.get(Slot(place.slot), {})
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
-    reports = (current.statuses[each].latest for each in nodes if each in current.statuses)
-    replicas = (status for latest in reports if latest for status in latest.report.replicas)
+    holders = (current.statuses[each] for each in nodes if each in current.statuses)
+    replicas = (status for holder in holders for status in holder.replicas)
     ended = (status.ended for status in replicas if status.slot == place.slot)
     return msgspec.structs.replace(place, ended=max(ended, default=0))
 

@@ -144,8 +144,7 @@ def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus
 
 
 def _is_rebooting(status: DeviceStatus, sites: GatewayInput) -> bool:
-    features = schemas.reported_features(status.latest.report.schemas if status.latest else ())
-    return status.name in sites.rebooting or REBOOTING_FEATURE in features
+    return status.name in sites.rebooting or REBOOTING_FEATURE in status.features
 
 
 def is_eligible(status: DeviceStatus, numbers: Mapping[str, int]) -> bool:

@@ -185,11 +185,9 @@ def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
 
 
 def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
-    if successor.latest is None or not successor.is_reporting:
-        return False
-    return any(
+    return successor.is_reporting and any(
         each.slot == slot and each.version >= version and (each.healthy or _has_failed_run(each))
-        for each in successor.latest.report.replicas
+        for each in successor.replicas
     )
 
 

@@ -135,7 +135,8 @@ def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> Failove
             postponed.append(wake_at)
             continue
         plans.append(new_plan)
-        problems += [(site, problem)] if problem else []
+        if problem:
+            problems.append((site, problem))
     return FailoverPlanUpdate(
         plans=tuple(plans),
         problems=tuple(problems),
@@ -351,17 +352,16 @@ def _member(
 ) -> SiteMember:
     fixed = tuple(_fixed(inputs, status))
     sealed = inputs.sealed.get(status.device, frozenset())
-    versions = inputs.versions.get(status.device, (1, 0))
-    latest = status.latest
+    member_version, node_version = inputs.versions.get(status.device, (1, 0))
     return SiteMember(
         name=status.name,
         device=status.device,
-        address=latest.report.address if latest else "",
-        facts=_facts(latest.facts if latest else None, fixed, needs),
+        address=status.report.address if status.report else "",
+        facts=_facts(status.facts, fixed, needs),
         reserved=sum(each.reserved for each in fixed),
         sealed=tuple(sorted(needs.secrets & sealed)),
-        member_version=versions[0],
-        node_version=versions[1],
+        member_version=member_version,
+        node_version=node_version,
         number=numbers.get(status.device, 0),
     )
 

@@ -40,8 +40,10 @@ def refill_waves(
         for wave in range(open_waves.get(name, 0), len(rollout.waves) - 1):
             hosts = Counter(own.values())
             missing = _missing_devices(name, rollout, wave, [waves[each] for each in hosts])
-            idle = (e for e in views if e not in hosts and find(e) == wave) if missing > 0 else ()
-            for node in sorted(set(idle) - down):
+            if missing <= 0:
+                continue
+            idle = {e for e in views if e not in hosts and find(e) == wave}
+            for node in sorted(idle - down):
                 later = [slot for slot in own if waves[own[slot]] > wave]
                 later.sort(key=lambda slot: (-waves[own[slot]], -hosts[own[slot]], slot))
                 groups = _movable(targets, fleet, views[node], later, after)
@@ -49,7 +51,7 @@ def refill_waves(
                     own |= group
                     after |= group
                     waves[node] = wave
-                    missing = missing - 1
+                    missing -= 1
     return {slot: node for slot, node in after.items() if node != places[slot]}
 
 

@@ -29,8 +29,7 @@ def blocked_rollout_events(
     """
     for name, evidence in sorted(after.items()):
         previous = before.get(name)
-        is_same = previous is not None and previous.version == evidence.version
-        reported = previous.stranded if previous is not None and is_same else ()
+        reported = previous.stranded if previous and previous.version == evidence.version else ()
         new = [node for node in evidence.stranded if node not in reported]
         if new:
             yield name, _blocked_text(rollouts[name], join_truncated(new))
@@ -39,7 +38,7 @@ def blocked_rollout_events(
 def _blocked_text(rollout: RolloutState, names: str) -> str:
     name = rollout.scope.deployment
     revision = f"revision {rollout.scope.version}"
-    if rollout.step.memory.is_rollback:
+    if rollout.is_rollback:
         problem = f"{revision} stays on {names}: no valid health report shows that it failed"
         return f"{problem}; `edgectl rollout abort {name}` rolls it back"
     problem = f"{revision} cannot reach {names}: too few valid health reports show it works"

@@ -102,17 +102,17 @@ def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -
 def _refresh_memory(scope: RolloutScope, memory: RolloutProgress) -> RolloutProgress:
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
-    unseen = set(memory.unseen)
-    failing = set(memory.failing)
+    unseen = units.keys() & memory.unseen
+    failing = units.keys() & memory.failing
     healthy = {u.slot for u in units.values() if u.proved or _is_healthy_on_old(scope, u)}
-    unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(scope, units[slot])}
+    unhealthy = {slot for slot in unseen if _is_failing_on_old(scope, units[slot])}
     finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
     bad = {slot for slot, unit in units.items() if unit.bad}
     doubted = {s: since for s, since in memory.doubted.items() if s in bad and s not in failing}
     return replace(
         memory,
-        unseen=tuple(sorted((unseen & units.keys()) - healthy - unhealthy)),
-        failing=tuple(sorted(((failing & units.keys()) | unhealthy) - healthy)),
+        unseen=tuple(sorted(unseen - healthy - unhealthy)),
+        failing=tuple(sorted((failing | unhealthy) - healthy)),
         harmless=tuple(s for s in memory.harmless if s in bad),
         new=tuple(s for s in memory.new if s in units and s not in finished),
         doubted=doubted,

@@ -152,22 +152,25 @@ def _relevant_rollouts(
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
     """Return the deployments whose new revision a device does not run, but may take over."""
     plan = sources.ledger.plans.get(status.site)
-    if plan is None or status.latest is None or not sources.rollouts:
+    if plan is None or not sources.rollouts:
         return []
-    report = status.latest.report
     names = set[str]()
     # A device drops the reports about a deployment that it has not received yet.
-    held = {each.stream for each in report.held}
-    running = {(each.deployment, each.version) for each in report.replicas}
+    held = {each.stream for each in status.held}
+    running = {(each.deployment, each.version) for each in status.replicas}
     for slot in (each.slot for each in plan.slots if each.device != status.device):
         state = sources.rollouts.get(name := deployment_of(slot))
-        if state is None or name in names or state.step.memory.is_rollback:
+        if state is None or name in names or state.is_rollback:
             continue
         newest = state.spec.newest
         if newest.stream in held and (name, newest.version) not in running:
             spec = moves.find_replica_spec({name: newest}, Slot(slot))
-            if spec and moves.can_fail_over(spec[1], slot):
-                names |= {name} if moves.workload_matches_device(spec, status) else set()
+            if (
+                spec
+                and moves.can_fail_over(spec[1], slot)
+                and moves.workload_matches_device(spec, status)
+            ):
+                names.add(name)
     return sorted(names)
 
 
@@ -247,7 +250,7 @@ def _device_schema(sources: HealthReportSources, node: str) -> int:
     """Return a device's document schema version, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
-    schema = schemas.reported_schema(latest.report.schemas) if latest else schemas.FIRST_SCHEMA
+    schema = latest.schema if latest else schemas.FIRST_SCHEMA
     return min(schema, schemas.newest_schema())
 
 
@@ -255,18 +258,8 @@ def _is_wave_justified(
     state: RolloutState, selected: RolloutHealthReports, wave: int, schema: int
 ) -> bool:
     """Return whether a wave's devices can read enough health reports to start updating."""
-    control = state.scope.control
-    if control is not None and control.wave >= wave:
-        return True
     proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
-    return _is_enough(state, proofs, wave)
-
-
-def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: int) -> bool:
-    results = [Seen(node=each.node, proved=True) for each in proofs]
-    name = state.scope.deployment
-    rollout = state.spec.rollout
-    return evidence.is_enough(name, rollout, wave, results)
+    return state.can_open_wave(wave, (each.node for each in proofs))
 
 
 def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
@@ -298,7 +291,7 @@ def _wave_proofs(
     rollout = state.spec.rollout
     for schema in schemas.supported_schemas():
         readable = tuple(devices.filter_readable(selected, schema))
-        if _is_enough(state, readable, wave):
+        if state.has_enough_proof(wave, (each.node for each in readable)):
             continue
         results = progress.health_results_by_device(state.scope.units)
         included = {each.node for each in readable}
@@ -337,9 +330,11 @@ def _current_proofs(
     proofs: list[SignedHealthReport] = []
     for node in nodes:
         enrolled = sources.ledger.member_named(node)
-        device = enrolled.member.device if enrolled else ""
+        if enrolled is None:
+            continue
+        device = enrolled.member.device
         report = sources.cache.get(f"report/{device}")
-        if enrolled and report and not sources.ledger.is_revoked(device):
+        if report and not sources.ledger.is_revoked(device):
             member = enrolled.digest
             proof = SignedHealthReport(device=device, node=node, member=member, report=report)
             proofs.append(proof)

@@ -11,6 +11,8 @@ from msgspec import Struct, field
 
 from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of
+from edge.trust import evidence
+from edge.trust.evidence import Seen
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
@@ -42,6 +44,10 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     """Replicas that the rollout does not update, and the revision they keep."""
 
     @property
+    def is_rollback(self) -> bool:
+        return self.step.memory.is_rollback
+
+    @property
     def is_in_progress(self) -> bool:
         """Return whether the rollout is unfinished, or replicas are still changing revision."""
         memory = self.step.memory
@@ -62,14 +68,24 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     @property
     def target_revision(self) -> int:
         """Return the revision that all replicas should reach: the new or the rollback one."""
-        is_rollback = self.step.memory.is_rollback
-        return self.scope.fallback if is_rollback else self.scope.version
+        return self.scope.fallback if self.is_rollback else self.scope.version
 
     @property
     def versions(self) -> dict[Slot, int]:
         """Return the revision that each replica should run now."""
         stepped = {Slot(slot): each for slot, each in self.step.versions.items()}
         return {**self.pinned, **stepped}
+
+    def has_enough_proof(self, wave: int, passed: Iterable[str]) -> bool:
+        """Return whether the health reports of the ``passed`` devices open a wave."""
+        results = [Seen(node=node, proved=True) for node in passed]
+        return evidence.is_enough(self.scope.deployment, self.spec.rollout, wave, results)
+
+    def can_open_wave(self, wave: int, passed: Iterable[str]) -> bool:
+        """Like `has_enough_proof`, but an operator's promotion also counts."""
+        control = self.scope.control
+        is_promoted = control is not None and control.wave >= wave
+        return is_promoted or self.has_enough_proof(wave, passed)
 
 
 RolloutStates = Mapping[str, RolloutState]
@@ -160,7 +176,7 @@ def revisions_ahead(
             slot = Slot(unit.slot)
             if unit.node not in nodes or holders.get(slot, unit.node) not in nodes:
                 continue
-            is_dropped = state.step.memory.is_rollback and not unit.can_roll_back
+            is_dropped = state.is_rollback and not unit.can_roll_back
             revisions[slot] = 0 if is_dropped else state.target_revision
     return revisions
 

@@ -18,7 +18,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import secret_rotation as rules
-from edge.documents import Assignment, Deployment, Report, schemas
+from edge.documents import Assignment, Deployment, Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName
 from edge.rollout import replacement, waves
@@ -104,8 +104,7 @@ class _Device(Struct, frozen=True, kw_only=True):
 
     @property
     def can_report(self) -> bool:
-        latest = self.status.latest
-        return rules.FEATURE in schemas.reported_features(latest.report.schemas if latest else ())
+        return rules.FEATURE in self.status.features
 
     @property
     def down(self) -> list[ReplicaKey]:
@@ -139,10 +138,8 @@ def withheld_secrets(
 
     Values are withheld unless released, so a restarted hub sends none before its first decision.
     """
-    if status.latest is None:
-        return frozenset()
     withheld = set()
-    for held in status.latest.report.held:
+    for held in status.held:
         kind, _, rest = held.stream.partition("/")
         name, _, rest = rest.partition("/")
         deployment = ledger.deployments.get(name) if kind == "secret" else None
@@ -220,8 +217,7 @@ def _devices(
         if status.is_revoked or status.latest is None:
             continue
         device = status.device
-        report = status.latest.report
-        assigned = inputs.assignments[device].replicas if device in inputs.assignments else ()
+        assigned = status.assigned_replicas(inputs.assignments)
         places = tuple(e for e in assigned if e.deployment == name and e.workload in services)
         if places or device in outdated:
             yield _Device(
@@ -230,7 +226,7 @@ def _devices(
                 outdated=frozenset(outdated.get(device, ())),
                 places=places,
                 users=tuple(each for each in places if each.workload in users),
-                reported={each.slot: each for each in report.replicas if each.deployment == name},
+                reported={each.slot: each for each in status.replicas if each.deployment == name},
             )
 
 
@@ -265,10 +261,10 @@ class _Step:
         for name, device in self.devices.items():
             if turn := self._continue_turn(device, self.before.turns.get(name)):
                 self.turns[name] = turn
-        waiting = [e for name, e in self.devices.items() if self._outdated_users(e)]
+        waiting = [e for e in self.devices.values() if self._outdated_users(e)]
         waiting = [e for e in waiting if e.status.name not in self.turns and e.is_online]
         is_staged = rules.is_staged(self.deployment)
-        is_stopped = self._is_stopped()
+        is_stopped = any(each.has_failed for each in self.turns.values())
         if not is_staged:
             self.turns |= {each.status.name: Turn(started_at=self.now) for each in waiting}
         elif not is_stopped and self.now >= self.inputs.known_at:
@@ -327,10 +323,6 @@ class _Step:
         if health != turn.health:
             return replace(turn, health=health)
         return None if health.has_passed(rules.bake_time(self.deployment), self.now) else turn
-
-    def _is_stopped(self) -> bool:
-        """Return whether a replica has failed with the newest values."""
-        return any(each.has_failed for each in self.turns.values())
 
     def _counted_turns(self) -> list[_Device]:
         """Return the devices in their turn, except those that have not responded in time."""

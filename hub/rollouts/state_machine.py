@@ -152,7 +152,7 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
 def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool:
     """Return whether every online replica is healthy on the old revision or timed out."""
     scope = inputs.scope
-    failing = inputs.scope.with_dependants(inputs.memory.failing)
+    failing = scope.with_dependants(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
     for unit in scope.units:

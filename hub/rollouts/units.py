@@ -112,9 +112,8 @@ def collect_rollout_replicas(
         else:
             place = _source(snapshot, slot, node)[1]
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.
-            is_pinned = place is not None and place.version != newest.version
-            pinned |= {slot: place.version} if place and is_pinned else {}
-    is_current = control is not None and control.target == newest.version
+            if place and place.version != newest.version:
+                pinned[slot] = place.version
     named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
     scope = RolloutScope(
         deployment=newest.name,
@@ -125,7 +124,7 @@ def collect_rollout_replicas(
         strays=_strays(spec, snapshot, units),
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
         presence_known_at=snapshot.presence_known_at,
-        control=control if is_current else None,
+        control=control if control and control.target == newest.version else None,
         is_aborted=spec.aborted == newest.version,
     )
     return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
@@ -245,8 +244,8 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
 
 
 def _reported(status: DeviceStatus | None) -> _Reported:
-    report = status.latest.report if status and status.latest else None
-    if report is None or status is None or status.is_revoked:
+    report = status.report if status and not status.is_revoked else None
+    if report is None:
         return _Reported({}, {})
     return _Reported(
         {each.slot: each for each in report.replicas},

@@ -172,6 +172,11 @@ class HubState(Struct, kw_only=True):
         return trust is not None and any(each.key == self.hub for each in trust.hubs)
 
     @property
+    def can_sign(self) -> bool:
+        """Return whether the fleet trusts this hub, and it is not recovering lost documents."""
+        return self.is_trusted_by_fleet and not self.recovery.is_recovering
+
+    @property
     def rollout_specs(self) -> dict[str, RolloutSpec]:
         """Return the settings and latest operator command of each deployment that has a rollout."""
         ledger = self.ledger
@@ -181,9 +186,9 @@ class HubState(Struct, kw_only=True):
     @property
     def targets(self) -> DeploymentsToSchedule:
         """Return the deployment revisions that the scheduler should place on devices."""
-        specs = self.rollout_specs
-        records = self.rollout_records
-        return manager.deployments_to_schedule(self.ledger.deployments, specs, records)
+        return manager.deployments_to_schedule(
+            self.ledger.deployments, self.rollout_specs, self.rollout_records
+        )
 
     @property
     def rollout_health_sources(self) -> HealthReportSources:
@@ -206,9 +211,12 @@ class HubState(Struct, kw_only=True):
             subscribed_since=self.subscribed_since,
         )
 
+    def device_statuses(self, now: float) -> dict[NodeName, DeviceStatus]:
+        return devices.device_statuses(self.ledger, self.device_liveness_data, now)
+
     def view(self, now: float) -> FleetView:
         """Return a snapshot of the fleet as of ``now``."""
-        statuses = devices.device_statuses(self.ledger, self.device_liveness_data, now)
+        statuses = self.device_statuses(now)
         return FleetView(
             ledger=self.ledger,
             cache=self.cache,

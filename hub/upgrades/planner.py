@@ -103,7 +103,7 @@ class _Planner:
         self._apply_site_rules()
         wave = self._open_wave()
         witnesses = self._permit_preparation(wave)
-        down = [each for each in self.entries if each.attempt and not each.is_stuck]
+        down = [each for each in self.entries if _is_down(each)]
         if self.may_advance:
             down += self._grant_attempts(down)
         images = (e.device for e in down if e.device.status.system != releases.PACKAGE_SYSTEM)
@@ -184,8 +184,9 @@ class _Planner:
         """Return the last open wave. It stays open when a device of an earlier one returns."""
         if self.is_revert:
             return self.last_wave
-        key = (self.upgrade.target, False)
-        started = (e.wave for e in self.entries if e.has_tried or _key_of(e.device.permit) == key)
+        started = (
+            e.wave for e in self.entries if e.has_tried or _key_of(e.device.permit) == self.key
+        )
         wave = max(min(self.upgrade.wave, self.last_wave), max(started, default=0))
         if not self.may_advance:
             return wave

@@ -17,7 +17,6 @@ Passwords stay in this file: they never appear in an API response or a log.
 """
 
 import base64
-import binascii
 import posixpath
 import re
 import tomllib
@@ -192,7 +191,7 @@ def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]
 def _is_secret(text: str) -> bool:
     try:
         key = base64.b64decode(text.removeprefix(WEBHOOK_SECRET_PREFIX), validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         return False
     return text.startswith(WEBHOOK_SECRET_PREFIX) and len(key) >= SECRET_MIN_BYTES
 

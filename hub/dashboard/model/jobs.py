@@ -109,7 +109,7 @@ def _summaries(spec: Deployment, places: Mapping[str, list[JobOnDevice]]) -> Ite
 
 def _on_device(replica: ReplicaSummary) -> JobOnDevice:
     row = replica.row
-    job = replica.row.job or EMPTY_JOB_STATUS
+    job = row.job or EMPTY_JOB_STATUS
     badge, state = _run_state(replica, job)
     next_at = 0.0 if row.state == "unknown" else job.next_at
     return JobOnDevice(node=row.node, badge=badge, state=state, job=job, next_at=next_at)

@@ -106,7 +106,7 @@ def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenRow:
     labels = join_truncated(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full = token.used >= token.uses
     is_over = token.closes_at <= clock.now
-    status = "Used up." if is_full else f"Expires {clock.exact_time(token.closes_at)[:-3]}."
+    status = "Used up." if is_full else f"Expires {clock.minute_time(token.closes_at)}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
     return JoinTokenRow(

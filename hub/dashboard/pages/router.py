@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from edge.text_utils import closest_match, to_single_line
+from edge.web import pages as web
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS
 from hub.dashboard.model.replicas import REPLICA_LABELS
 from hub.dashboard.model.snapshot import DashboardSnapshot
@@ -18,8 +19,6 @@ from hub.dashboard.pages.rendering import HTTP_NOT_FOUND, HTTP_OK, RenderedPage,
 from hub.dashboard.parts import headline
 from hub.dashboard.parts.times import TimeFormatter
 
-LIVE_UPDATES_PATH_PREFIX = "/live"
-"""Path prefix of a page's stream of live updates."""
 WALL_ROLLOUTS_MAX = 3
 """Maximum number of rollouts on the `/wall` page, the status view for wall-mounted screens."""
 NOT_FOUND_NAME_MAX_CHARS = 80
@@ -95,7 +94,7 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
     recent = request.snapshot.extras.events
     page = events.build_page(recent, request.filters, request.clock)
     title = f"Events · {request.snapshot.fleet}"
-    stream = f"{LIVE_UPDATES_PATH_PREFIX}/events{request.filters.newer_events_query(page.newest)}"
+    stream = f"{web.LIVE_PREFIX}/events{request.filters.newer_events_query(page.newest)}"
     values = {"title": title, "page": page, "stream": stream, "kinds": events.FILTER_LABELS}
     return _in_layout(request, "events.html", "Events", **values)
 
@@ -140,7 +139,7 @@ def _in_layout(request: PageRequest, template: str, here: str, **values: object)
         "here": here,
         "menu": _menu(snapshot),
         "notices": headline.missing_data_banners(snapshot, request.clock.now),
-        "stream": f"{LIVE_UPDATES_PATH_PREFIX}{request.path}{request.filters.query_string()}",
+        "stream": f"{web.LIVE_PREFIX}{request.path}{request.filters.query_string()}",
     }
     return render(template, {**layout, **values}, HTTP_OK if here else HTTP_NOT_FOUND)
 

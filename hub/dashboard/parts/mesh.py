@@ -120,9 +120,8 @@ def _reported_links(
         (each.name, peer.name): _link_state(peer)
         for each in devices
         if each.state not in {"dead", "offline", "relayed", "cut from hub", "pending"}
-        for latest in [statuses[NodeName(each.name)].latest]
-        if latest is not None
-        for peer in latest.report.neighbours
+        if (report := statuses[NodeName(each.name)].report)
+        for peer in report.neighbours
         if peer.name in names and peer.state != "unknown"
     }
 
@@ -180,8 +179,8 @@ def _arrow(source: DeviceDot, target: DeviceDot, text: str) -> FailoverArrow:
     x = (source.x + target.x) / 2
     y = (source.y + target.y) / 2
     right, down = _unit_vector(x - CENTRE[0], y - CENTRE[1])
-    x = x + ARROW_BEND * right
-    y = y + ARROW_BEND * down
+    x += ARROW_BEND * right
+    y += ARROW_BEND * down
     begin = _unit_vector(x - source.x, y - source.y)
     end = _unit_vector(x - target.x, y - target.y)
     from_x = source.x + ARROW_MARGIN * begin[0]

@@ -104,6 +104,7 @@ class _TimelineBuilder:
         self, failure: DeviceFailure, moves: Sequence[ReplicaFailover], bound: str, until: float
     ) -> None:
         self._failure = failure
+        self._name = strip_site_prefix(failure.peer, failure.site)
         self._moves = moves
         self._bound = bound
         self._until = until
@@ -115,8 +116,10 @@ class _TimelineBuilder:
         """Return the timeline: first the failed device, then the devices that took its replicas."""
         failure_x = self._position(0.0)
         lanes = [replica_of(each.slot) for each in self._moves]
+        if self._bound:
+            lanes.append(self._bound)
         failed_y: dict[str, int] = {}
-        for text in [*lanes, *([self._bound] if self._bound else [])]:
+        for text in lanes:
             kind = "fixed" if text == self._bound else "movable"
             failed_y[text] = self._bar(text, kind, failure_x)
         self._end_track(self._failure.peer, len(failed_y))
@@ -135,7 +138,7 @@ class _TimelineBuilder:
             self._end_track("", 1, pluralise(len(others), "other"))
         return FailoverTimeline(
             failure=self._failure,
-            name=strip_site_prefix(self._failure.peer, self._failure.site),
+            name=self._name,
             until=self._until,
             failure_x=failure_x,
             height=self._y,
@@ -175,13 +178,12 @@ class _TimelineBuilder:
                 since=since,
             )
         if self._bound:
-            text = f"down until {strip_site_prefix(self._failure.peer, self._failure.site)} is back"
+            text = f"down until {self._name} is back"
             yield DowntimeBar(y=failed_y[self._bound], text=text, ends=100.0)
 
     def _steps(self) -> Iterator[TimelineStep]:
         failure = self._failure
-        name = strip_site_prefix(failure.peer, failure.site)
-        yield self._step(0.0, f"{name} is last seen.", "Its replicas stop answering.")
+        yield self._step(0.0, f"{self._name} is last seen.", "Its replicas stop answering.")
         agree = "neighbours agree: it is dead"
         agree = "neighbour declares it dead" if len(failure.reported_by) == 1 else agree
         reason = f"{failure.reason[:1].upper()}{failure.reason[1:]}." if failure.reason else ""
