@@ -58,6 +58,12 @@ def parse(payload_type: str, body: bytes) -> Document:
     return document
 
 
+def parse_unverified(data: bytes) -> Document:
+    """Parse the document in an envelope without checking its signatures; raise `WireError`."""
+    sealed = envelope.decode(data)
+    return parse(sealed.payload_type, sealed.body)
+
+
 def _type_for_later_schema(payload_type: str) -> type[Document]:
     """Return the type for a schema version above 1; raise `WireError` if unknown."""
     kind, _, number = payload_type.removesuffix("+json").rpartition(".v")

@@ -9,8 +9,18 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct, field
 
-from edge import documents, envelope
-from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust, compatible, schemas
+from edge import envelope
+from edge.documents import (
+    Deployment,
+    Document,
+    Plan,
+    Secret,
+    Tombstone,
+    Trust,
+    codec,
+    compatible,
+    schemas,
+)
 from edge.errors import WireError
 from edge.trust import Ledger
 from edge.units import KIB
@@ -108,8 +118,7 @@ class DocumentCache(Struct):
     def trust_documents(self) -> Iterator[Trust]:
         """Yield every version of the fleet's signed key list, oldest first."""
         for cached in self.trust:
-            sealed = envelope.decode(cached.envelope)
-            document = documents.parse(sealed.payload_type, sealed.body)
+            document = codec.parse_unverified(cached.envelope)
             if isinstance(document, Trust):
                 yield document
 

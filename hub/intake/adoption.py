@@ -19,8 +19,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import documents, envelope
-from edge.documents import Trust
+from edge.documents import Trust, codec
 from edge.errors import WireError
 from edge.trust import Accepted, Ledger, Refused, hubkeys, judge
 from edge.trust.ledger import root_fingerprint
@@ -97,8 +96,7 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
     if not envelopes:
         return Refused(reason="malformed", problem="cannot adopt this hub: the request is empty")
     try:
-        sealed = envelope.decode(envelopes[0])
-        document = documents.parse(sealed.payload_type, sealed.body)
+        document = codec.parse_unverified(envelopes[0])
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))
     if isinstance(document, Trust):

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from edge import documents, envelope
+from edge import documents
 from edge.api.hub import Result
 from edge.documents import (
     Assignment,
@@ -29,6 +29,7 @@ from edge.documents import (
     Trust,
     Upgrade,
     Voucher,
+    codec,
     kinds,
 )
 from edge.errors import WireError
@@ -206,8 +207,7 @@ def unverified_document_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
     versions: dict[str, int] = {}
     for data in envelopes:
         with suppress(WireError):
-            sealed = envelope.decode(data)
-            document = documents.parse(sealed.payload_type, sealed.body)
+            document = codec.parse_unverified(data)
             versions[document.stream] = max(document.counter[-1], versions.get(document.stream, 0))
     return versions
 

@@ -9,8 +9,7 @@ No I/O happens here; the caller passes times in seconds since the epoch.
 
 from dataclasses import dataclass, field
 
-from edge import documents, envelope
-from edge.documents import Report, kinds
+from edge.documents import Report, codec, kinds
 from edge.errors import WireError
 from edge.mqtt.events import MqttMessage
 
@@ -82,8 +81,7 @@ class UnknownDevices:
 def parse_unverified_report(data: bytes) -> Report | None:
     """Parse a report without checking its signature; None if it is not a report."""
     try:
-        sealed = envelope.decode(data)
-        document = documents.parse(sealed.payload_type, sealed.body)
+        document = codec.parse_unverified(data)
     except WireError:
         return None
     return document if isinstance(document, Report) else None

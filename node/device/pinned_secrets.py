@@ -7,8 +7,7 @@ replica that waits for its turn in a rotation start with its old value after a p
 from collections.abc import Iterable
 from contextlib import suppress
 
-from edge import documents, envelope
-from edge.documents import Secret
+from edge.documents import Secret, codec
 from edge.errors import WireError
 from node.device.store import StateStore
 
@@ -39,8 +38,7 @@ def read(store: StateStore, name: str, version: int) -> Secret | None:
 
 def _parse(data: bytes, name: str, version: int) -> Secret | None:
     with suppress(WireError):
-        sealed = envelope.decode(data)
-        secret = documents.parse(sealed.payload_type, sealed.body)
+        secret = codec.parse_unverified(data)
         if isinstance(secret, Secret) and (secret.name, secret.version) == (name, version):
             return secret
     return None

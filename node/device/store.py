@@ -28,8 +28,8 @@ from typing import Any
 
 import msgspec
 
-from edge import documents, envelope, files, model
-from edge.documents import Deployment, Document, Secret, Tombstone, Trust, compatible, kinds
+from edge import envelope, files, model
+from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.units import MIB
@@ -142,8 +142,7 @@ class StateStore:
         data = files.read(self._full_path(path), at_most=envelope.ENVELOPE_MAX)
         if data is None:
             return None
-        sealed = envelope.decode(data)
-        return documents.parse(sealed.payload_type, sealed.body)
+        return codec.parse_unverified(data)
 
     def envelopes(self, stream: str) -> tuple[bytes, ...]:
         """Return all stored versions of the named document, in signed form, oldest first.

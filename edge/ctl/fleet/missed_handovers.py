@@ -6,10 +6,9 @@ lists only the newest revision, so the one that changed the scope must be fetche
 
 from contextlib import suppress
 
-from edge import documents, envelope
 from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub.api import HubClient
-from edge.documents import Control, Deployment, Secret, Tombstone
+from edge.documents import Control, Deployment, Secret, Tombstone, codec
 from edge.errors import RequestError
 from edge.names import deployment_of
 from edge.trust import Refused, Verdict
@@ -20,8 +19,7 @@ def verify_after_catching_up(store: TrustStore, hub: HubClient, data: bytes, now
     verdict = store.verify_and_store_document(data, now)
     if not isinstance(verdict, Refused) or verdict.reason != "out-of-scope":
         return verdict
-    signed = envelope.decode(data)
-    document = documents.parse(signed.payload_type, signed.body)
+    document = codec.parse_unverified(data)
     if not isinstance(document, Deployment | Tombstone | Secret | Control):
         return verdict
     name = deployment_of(document.name)

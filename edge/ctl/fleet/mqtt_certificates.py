@@ -5,9 +5,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import documents, envelope, files, names, sealing, tls
+from edge import files, names, sealing, tls
 from edge.ctl.fleet.fleet import Fleet
-from edge.documents import CertificateRequest, Document
+from edge.documents import CertificateRequest, Document, codec
 from edge.errors import ConfigError, WireError
 from edge.sealing import SigningKey
 from edge.trust import hubkeys
@@ -64,8 +64,7 @@ def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificat
 def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
     """Return the hub's newest version of a signed document, unverified and possibly stale."""
     for data in fleet.hub.list_signed_documents(stream):
-        sealed = envelope.decode(data)
-        document = documents.parse(sealed.payload_type, sealed.body)
+        document = codec.parse_unverified(data)
         if document.stream == stream:
             return document
     return None

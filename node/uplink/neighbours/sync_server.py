@@ -9,8 +9,7 @@ import hashlib
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
-from edge import documents, envelope
-from edge.documents import Plan, kinds
+from edge.documents import Plan, codec, kinds
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
@@ -131,7 +130,6 @@ def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
 def _counter(data: bytes) -> tuple[int, ...]:
     """Return a document's version counter, or the lowest possible one if it is damaged."""
     try:
-        sealed = envelope.decode(data)
-        return documents.parse(sealed.payload_type, sealed.body).counter
+        return codec.parse_unverified(data).counter
     except WireError:
         return ()
