@@ -27,7 +27,7 @@ from hub.keys.links import ShareLink
 
 GUEST_COOKIE_NAME = "__Host-tutti"
 """The cookie that holds a share link's secret. ``__Host-`` limits it to this host and HTTPS."""
-ERROR_PAGE_TITLES = {
+ERROR_PAGE_TITLES: dict[int, str] = {
     HTTPStatus.UNAUTHORIZED: "A dashboard link is required",
     HTTPStatus.FORBIDDEN: "Access denied",
     HTTPStatus.TOO_MANY_REQUESTS: "Too many attempts",

@@ -42,7 +42,7 @@ def load(world: Simulation, cores: float, minutes: int) -> None:
             used = 100 * cores * count / nodes.total() / daemon.agent.facts.cpus
             topic = f"edge/v1/{fleet.FLEET_NAME}/nodes/{name}/telemetry/workload/shop/web"
             payload = b'{"cpu_percent":%f}' % used
-            world.broker.publish(daemon.uplink.session, topic, payload, retain=False)
+            world.broker.publish(world.broker.sessions[name], topic, payload, retain=False)
         world.run(world.kernel.now + 60)
 
 
