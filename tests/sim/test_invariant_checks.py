@@ -81,7 +81,8 @@ def test_detects_more_attempts_than_the_retry_limit() -> None:
     """One retry allows two starts, on any devices."""
     assert repeated(job(1, 1), job(2, None)) == []
     (found,) = repeated(job(1, 1), job(2, None), job(3, 0, "n2"))
-    assert found.startswith("night/clean@r1 was started 3 times")
+    assert found.startswith("night/clean@r1")
+    assert "3 times" in found
 
 
 def test_detects_a_repeat_of_a_completed_run() -> None:
