@@ -50,3 +50,12 @@ def test_rotation_is_not_confirmed_for_a_workload_that_only_the_rollback_has(wor
     assert run(world, set_secret) == ExitCode.ROLLOUT_FAILED
     assert run(world, "rollout undo shop --yes --timeout 60s") == ExitCode.OK
     assert run(world, set_secret) == ExitCode.OK
+
+
+def test_job_whose_last_run_failed_keeps_its_revision_after_a_failover(world) -> None:
+    job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | CRASH
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE, "report": job}, rollout=ROLLOUT) == ExitCode.OK
+    (first,) = (each for each in world.run(70).container_runs if each.attempt)
+    world.nodes[first.node].cut_power()
+    assert [each.version for each in world.run(125).container_runs if each.attempt] == [2, 2]
