@@ -59,7 +59,7 @@ def wait_for_stable_services(settings: Settings, pause: Callable[[float], None])
         if stable >= REQUIRED_STABLE_SECONDS:
             return
         last_pid = pid
-        remaining = remaining - POLL_INTERVAL
+        remaining -= POLL_INTERVAL
         pause(POLL_INTERVAL)
     problem = f"edge-node and Podman were not stable within {BOOT_TIMEOUT:.0f} s"
     raise RuntimeFailure(f"cannot mark this boot as good: {problem}; see `edge-node status`")

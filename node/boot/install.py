@@ -183,9 +183,8 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
     question = f"Remove this device's identity in {state}, and its containers?"
     if purge and not options.assume_yes and not runner.ask_for_confirmation(question):
         raise ConfigError("cancelled; nothing was changed")
-    system.run_command(
-        "sh", "-ec", release_paths.STOP_UPDATER_SCRIPT
-    )  # it would restart the daemon
+    # The updater would restart the daemon.
+    system.run_command("sh", "-ec", release_paths.STOP_UPDATER_SCRIPT)
     runner.perform_install_steps(pending, assume_yes=True)
     system.run_command("sh", "-ec", release_paths.RESET_NODE_SCRIPT + STOP_DNS_SCRIPT)
     system.perform_install_step(steps.ReloadSystemd())

@@ -136,15 +136,14 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
 def _run(api: PodmanApi, spec: dict[str, Any]) -> int:
     """Return the container's exit code."""
     path = f"/containers/{spec['name']}"
-    remove = PodmanRequest("DELETE", path, {"force": "true", "timeout": "0"})
-    api.send_request(remove, missing_is_fine=True)  # left by an interrupted run
+    api.delete(path, force="true", timeout="0")  # left by an interrupted run
     api.send_request(PodmanRequest("POST", "/containers/create", body=spec))
     try:
         api.send_request(PodmanRequest("POST", f"{path}/start"))
         return int(api.send_request(PodmanRequest("POST", f"{path}/wait")).json())
     finally:
         with suppress(RuntimeFailure, Unreachable):
-            api.send_request(remove, missing_is_fine=True)
+            api.delete(path, force="true", timeout="0")
 
 
 @contextmanager

@@ -244,6 +244,18 @@ def build_podman_spec(
     return spec
 
 
+def build_helper_spec(name: str, image: str) -> dict[str, Any]:
+    """Return the spec of a container that only gives access to files, and is never started."""
+    return {
+        "name": name,
+        "image": image,
+        "entrypoint": ["/never-started"],
+        "netns": {"nsmode": "none"},
+        "image_volume_mode": "ignore",
+        "healthconfig": {"Test": ["NONE"]},
+    }
+
+
 def build_tmpfs_mode_tar(tmpfs: Tmpfs) -> bytes:
     """Return a tar archive that sets the mode of a tmpfs mount point in the image.
 
@@ -255,10 +267,7 @@ def build_tmpfs_mode_tar(tmpfs: Tmpfs) -> bytes:
     cost the daemon 0.3 MiB.
     """
     mode = tmpfs.mode or TMP_FOLDER_MODE
-    uid = 0
-    gid = 0
-    size = 0
-    mtime = 0
+    uid = gid = size = mtime = 0
     numbers = b"%07o\0%07o\0%07o\0%011o\0%011o\0" % (mode, uid, gid, size, mtime)
     start = b"./".ljust(100, b"\0") + numbers
     end = b"5" + bytes(100) + b"ustar\x0000"  # a folder, no link target, the POSIX format
@@ -317,7 +326,8 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
 def _environment(replica: Replica, host: HostSettings) -> dict[str, str]:
     attempt = replica.attempt
     run = {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)} if attempt else {}
-    run |= {"EDGE_TOPIC": replica.message.topic} if replica.message else {}
+    if replica.message:
+        run["EDGE_TOPIC"] = replica.message.topic
     return run | {
         "EDGE_NODE": host.node,
         "EDGE_SLOT": replica.slot,
@@ -496,8 +506,10 @@ def _rlimit(limit: int) -> int:
 
 def _workload_tmpfs(folder: Tmpfs) -> dict[str, Any]:
     options = ["rw", "nosuid", "nodev", "notmpcopyup"]
-    options += [] if folder.exec else ["noexec"]
-    options += [f"size={folder.size}"] if folder.size else []
+    if not folder.exec:
+        options.append("noexec")
+    if folder.size:
+        options.append(f"size={folder.size}")
     options.append(f"mode={folder.mode or TMP_FOLDER_MODE:o}")
     return _tmpfs_mount(folder.target, options)
 
@@ -515,12 +527,8 @@ def _named_volumes(replica: Replica) -> list[dict[str, Any]]:
         {
             "Name": volume_name(replica.deployment, v.source),
             "Dest": v.target,
-            "Options": [_access(v), SELINUX_RELABEL],
+            "Options": ["ro" if v.read_only else "rw", SELINUX_RELABEL],
         }
         for v in replica.workload.volumes
         if not v.source.startswith("/")
     ]
-
-
-def _access(volume: Volume) -> str:
-    return "ro" if volume.read_only else "rw"

@@ -48,8 +48,7 @@ def read_members(store: LayerStore | None, archive: FolderArchive) -> Iterator[M
                 if not (header.isfile() or header.isdir()):
                     raise tarfile.ReadError(f"{header.name!r} is neither a file nor a folder")
                 mode = header.mode & 0o777
-                is_folder = header.isdir()
-                entry = FolderEntry(path=header.name, mode=mode, is_folder=is_folder)
+                entry = FolderEntry(path=header.name, mode=mode, is_folder=header.isdir())
                 yield Member(entry, header.size, tar.extractfile(header) or io.BytesIO())
                 tar.members.clear()  # type: ignore[attr-defined]  # tarfile keeps every header
     except (StoreError, tarfile.TarError, ValueError) as error:

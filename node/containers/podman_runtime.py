@@ -194,6 +194,7 @@ class PodmanRuntime:
     async def _prepare_and_create(
         self, replica: Replica, replaces: Collection[Container]
     ) -> tuple[str, ...]:
+        name = container_spec.container_name(replica)
         await self.image_folder()
         for image_id in container_spec.image_ids(replica, self._host.architecture):
             await run_in_thread(self._images.check_layers, image_id)
@@ -206,14 +207,13 @@ class PodmanRuntime:
         if any(each.create for each in replica.workload.volumes):
             await run_in_thread(self._create_host_folders, replica)
         if (texts := replica.workload.files) or replica.workload.mounts:
-            name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
             outputs = self._host.outputs_folder
             await asyncio.to_thread(run_files.prepare_job_folders, outputs, replica)
         masks = self._private.masked_paths_for_workload(replica.workload)
         devices = devfs.resolve_workload_devices(replica.workload)
-        attachment = self.veths.attach(replica, container_spec.container_name(replica))
+        attachment = self.veths.attach(replica, name)
         ulimits = processes.hard_ulimits(self._api.url) if replica.workload.ulimits else ()
         host = msgspec.structs.replace(self._host, ulimits=ulimits)
         spec = container_spec.build_podman_spec(replica, host, masks, devices, attachment)
@@ -374,7 +374,7 @@ class PodmanRuntime:
 
     async def info(self) -> Mapping[str, Any]:
         """Return Podman's ``/info`` response, which takes about half a second."""
-        info: Mapping[str, Any] = (await self._call(PodmanRequest("GET", "/info"))).json()
+        info: Mapping[str, Any] = await run_in_thread(self._api.get, "/info")
         own = map(info["store"].get, ("graphRoot", "runRoot", "volumePath"))
         self._private.add(*filter(None, own))
         self._registries = info.get("registries") or {}

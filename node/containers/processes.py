@@ -216,10 +216,11 @@ def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     conmons = []
     for folder in proc.glob("[0-9]*"):
         monitor = _read_conmon(folder)
-        is_ours = monitor is not None and monitor.name.startswith(prefix)
+        if monitor is None or not monitor.name.startswith(prefix):
+            continue
         # The systemd sandbox hides other processes' network namespaces. A sandboxed
         # daemon is never part of a lab with several devices on one machine.
-        if monitor and is_ours and _network_namespace(folder) in {network, ""}:
+        if _network_namespace(folder) in {network, ""}:
             conmons.append(monitor)
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
@@ -271,12 +272,12 @@ def _read_conmon(folder: Path) -> Conmon | None:
             arguments = file.read(COMMAND_LINE_MAX).split(b"\0")
     except OSError:
         return None
-    container = _option_value(arguments, CONMON_ID_OPTION)
-    name = _option_value(arguments, CONMON_NAME_OPTION)
-    session = _option_value(arguments, CONMON_SESSION_OPTION)
-    pid_file = _option_value(arguments, CONMON_PID_FILE_OPTION)
     return Conmon(
-        pid=int(folder.name), container=container, name=name, session=session, pid_file=pid_file
+        pid=int(folder.name),
+        container=_option_value(arguments, CONMON_ID_OPTION),
+        name=_option_value(arguments, CONMON_NAME_OPTION),
+        session=_option_value(arguments, CONMON_SESSION_OPTION),
+        pid_file=_option_value(arguments, CONMON_PID_FILE_OPTION),
     )
 
 

@@ -38,7 +38,8 @@ class SecretSetup:
             return spec
         has_variables = bool(secret_mounts.secret_env_var_names(workload.secrets.values()))
         paths = secret_mounts.folders_that_may_hide_files(workload)
-        paths += (secret_mounts.SHELL,) if has_variables else ()
+        if has_variables:
+            paths += (secret_mounts.SHELL,)
         existing = self._existing(spec["image"], paths)
         spec = self._with_file_mounts(spec, replica, existing)
         if not has_variables:
@@ -117,14 +118,7 @@ class SecretSetup:
         name = f"{container_spec.TUTTI_PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
         url = f"/containers/{name}"
         self._api.delete(url, force="true")  # a crash may have left one
-        body = {
-            "name": name,
-            "image": image,
-            "entrypoint": ["/never-started"],
-            "netns": {"nsmode": "none"},
-            "image_volume_mode": "ignore",
-            "healthconfig": {"Test": ["NONE"]},
-        }
+        body = container_spec.build_helper_spec(name, image)
         self._api.send_request(PodmanRequest("POST", "/containers/create", body=body))
         exists = {}
         try:

@@ -54,13 +54,13 @@ def stream_tar(
 def _header(entry: FolderEntry | None, size: int, modified_at: float, *, is_shared: bool) -> bytes:
     """Return the tar header of an entry, or of the top folder."""
     header = tarfile.TarInfo(entry.path if entry else ".")
-    mode = entry.mode if entry else TOP_FOLDER_MODE
-    header.mode = mode
+    header.mode = entry.mode if entry else TOP_FOLDER_MODE
     header.size = size
     header.mtime = int(modified_at)
     if entry is None or entry.is_folder:
         header.type = tarfile.DIRTYPE
-        header.mode = SHARED_FOLDER_MODE if is_shared and mode & S_IROTH else mode
+        if is_shared and header.mode & S_IROTH:
+            header.mode = SHARED_FOLDER_MODE
     return header.tobuf(tarfile.PAX_FORMAT, "utf-8")
 
 

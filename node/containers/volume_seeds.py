@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model.folders import Folder
-from node.containers import folder_archives, seed_archive
+from node.containers import container_spec, folder_archives, seed_archive
 from node.containers.archive_members import Member
 from node.containers.layer_store import LayerStore
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
@@ -117,14 +117,8 @@ class VolumeSeeder:
         options = {"o": "uid=0,gid=0"}
         volume = {"Name": name, "Label": labels, "Labels": labels, "Options": options}
         path = Path(self._post("/volumes/create", volume))
-        spec = {
-            "name": marker + HELPER_SUFFIX,
-            "image": image,
+        spec = container_spec.build_helper_spec(marker + HELPER_SUFFIX, image) | {
             "user": seed.user,  # Podman gives the files to this user, or else to the image's
-            "entrypoint": ["/never-started"],
-            "netns": {"nsmode": "none"},
-            "image_volume_mode": "ignore",
-            "healthconfig": {"Test": ["NONE"]},
             "volumes": [{"Name": name, "Dest": MOUNT_POINT}],
         }
         self._post("/containers/create", spec)

@@ -86,7 +86,7 @@ def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
 
 def device_numbers_changed(label: str) -> bool:
     """Return whether the major:minor numbers in a container's device label are out of date."""
-    names = passthrough.device_paths_in_label(label)
+    names = passthrough.decode_device_numbers_label(label)
     return bool(names) and passthrough.device_numbers_differ(
         label, passthrough.encode_device_numbers_label(resolve_devices(names))
     )

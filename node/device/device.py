@@ -136,7 +136,7 @@ def open_device_state(
     writing anything, if the folder was written by a newer release.
     """
     folder = settings.state
-    if has_enrolled(folder) and not read_anchor(folder)[0]:
+    if has_enrolled(folder) and not joined_fleet_name(folder):
         problem = f"cannot use {folder}: the file `anchor`, which identifies the fleet, is damaged"
         raise Damaged(f"{problem}; restore it, or move the state folder aside and enrol again")
     if join is not None:
@@ -154,7 +154,7 @@ def open_device_state(
 
 def is_bound_to_fleet(folder: Path) -> bool:
     """Return whether a join file was ever used with this state folder."""
-    return has_enrolled(folder) or bool(read_anchor(folder)[0])
+    return has_enrolled(folder) or bool(joined_fleet_name(folder))
 
 
 def joined_fleet_name(folder: Path) -> str:

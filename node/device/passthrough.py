@@ -53,7 +53,8 @@ def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices
             continue
         requested = device_files.parse_mapping(entry)
         device = resolved.get(entry)
-        groups |= {node.group for node in device.nodes} if device else set()
+        if device:
+            groups |= {node.group for node in device.nodes}
         if device and (device.is_folder or ":" in device.path + requested.inside):
             fields["mounts"].append(_mount(device, requested))
             fields["device_cgroup_rule"] += _rules(device, requested)
@@ -79,11 +80,6 @@ def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
 def decode_device_numbers_label(label: str) -> dict[str, str]:
     """Return path → ``major:minor``."""
     return {name: number for name, _, number in (e.rpartition("=") for e in label.split())}
-
-
-def device_paths_in_label(label: str) -> tuple[str, ...]:
-    """Return the /dev paths in a container label of the form ``/dev/ttyUSB0=188:0 …``."""
-    return tuple(decode_device_numbers_label(label))
 
 
 def device_numbers_differ(old_label: str, new_label: str) -> bool:

@@ -24,4 +24,5 @@ class ClockJumpDetector(Struct):
         """
         previous = self.offset
         self.offset = wall - since_boot
-        return self.offset - previous if abs(self.offset - previous) > JUMP_THRESHOLD else 0.0
+        jump = self.offset - previous
+        return jump if abs(jump) > JUMP_THRESHOLD else 0.0

@@ -95,7 +95,7 @@ class ImagePuller(Struct, kw_only=True):
         changed = {image for image, (name, login) in failed if self.access(name) != login}
         for image in changed:
             del self._failed[image]
-        changed = changed | self._retry_now
+        changed |= self._retry_now
         self._retry_now = set()
         return frozenset(changed)
 

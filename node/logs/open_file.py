@@ -35,9 +35,7 @@ class OpenLogFile(Struct):
 
     def is_same_file_as_path(self, path: Path) -> bool:
         """Return whether ``path`` still refers to this open file, by comparing inodes."""
-        on_disk = path.stat()
-        opened = os.fstat(self.fd)
-        return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)
+        return os.path.samestat(path.stat(), os.fstat(self.fd))
 
     def resume(self, mark: str) -> bool:
         """Seek to a saved cursor; return False if the cursor belongs to another log file."""
@@ -108,7 +106,7 @@ class OpenLogFile(Struct):
                 record = records.parse_record(line) if is_whole else None
                 if record is not None and record.at >= at:
                     return offset, record.at
-                offset = offset + len(line) + 1
+                offset += len(line) + 1
                 is_whole = True
             if len(rest) > RECORD_MAX_BYTES:
                 skipped = rest.rfind(b"\0") + 1 or len(rest)

@@ -60,7 +60,7 @@ def gateway_routes(ledger: Ledger) -> GatewayRoutes:
                     services=addresses,
                 )
             )
-            peer = f"{peers.subnet_prefix(gateway.number)}1"
+            peer = peers.device_address(gateway.number)
             inbound += [(peer, known[name]) for name in gateway.welcome if name in known]
     return GatewayRoutes(
         peers=tuple(tunnels),

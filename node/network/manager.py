@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
-from edge.names import Slot, WorkloadName
+from edge.names import Slot
 from edge.placement import ports
 from edge.services import policy
 from edge.services.replica_names import ReplicaNames
@@ -32,7 +32,7 @@ from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
 from node.network.firewall import Firewall, conntrack_warning, is_table_missing
 from node.network.inherited import InheritedBackends
-from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
+from node.network.nft_table import FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
 
 NFTABLES_RETRY_DELAY = 5.0
@@ -53,8 +53,6 @@ DNS_FILES_REFRESH_INTERVAL = 60.0
 WARNING_PREFIX_CHARS = 40
 """Characters compared to detect a repeated warning. The rest may hold changing numbers."""
 PROC_NET = Path("/proc/net")
-
-Endpoints = tuple[ContainerEndpoint, ...]
 
 
 class ContainerNetwork(Struct, frozen=True, kw_only=True):
@@ -226,13 +224,13 @@ class NetworkManager:
             try:
                 await self._refresh(is_fresh=is_fresh)
                 await self._repair_veths()
-                self._warn_once(conntrack_warning())
+                self._report_conntrack_usage(conntrack_warning())
             except (EdgeError, OSError) as error:
                 self._agent.emit_event("failed", "network", str(error))
                 await asyncio.sleep(NFTABLES_RETRY_DELAY)
                 self._wake.set()
 
-    def _warn_once(self, warning: str) -> None:
+    def _report_conntrack_usage(self, warning: str) -> None:
         if warning and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]:
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
@@ -283,9 +281,7 @@ class NetworkManager:
             raise
 
     async def _write(self, *, is_fresh: bool) -> None:
-        endpoints = self._veths.endpoints
-        allowed = self._allowed_services()
-        state = self._snapshot(endpoints, allowed)
+        state = self._snapshot()
         if self._overlay is not None:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
             state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
@@ -355,7 +351,9 @@ class NetworkManager:
         if missing:
             asyncio.get_running_loop().call_later(VETH_RECHECK_DELAY, self._wake.set)
 
-    def _snapshot(self, endpoints: Endpoints, allowed: AllowedServices) -> NetworkState:
+    def _snapshot(self) -> NetworkState:
+        endpoints = self._veths.endpoints
+        allowed = self._allowed_services()
         observed = self._agent.observed
         busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
@@ -387,10 +385,10 @@ class NetworkManager:
     def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
         """Return the services each local workload may call (cached)."""
         ledger = self._agent.ledger
-        callers = {(each.deployment, each.workload) for each in self._veths.endpoints}
+        callers = {each.workload_key for each in self._veths.endpoints}
         # A function has no container between runs: the daemon listens for it.
         callers |= {
-            (each.deployment, WorkloadName(each.workload.name))
+            (each.deployment, each.workload.name)
             for each in self._agent.replicas()
             if each.workload.run and each.workload.run.topic
         }

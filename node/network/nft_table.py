@@ -119,7 +119,7 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
     for endpoint in state.published:
         is_unhealthy = endpoint.name not in state.healthy
-        has_others = bool(remote.get((endpoint.deployment, endpoint.workload)))
+        has_others = bool(remote.get(endpoint.workload_key))
         if endpoint.address and not (is_unhealthy and has_others):
             for port in endpoint.ports:
                 yield from _published(endpoint, port)
@@ -168,7 +168,7 @@ def _device_entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the nftables entries for connectivity tests and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
-        yield "trying", f"{prefix}1", f"{prefix}{TEST_CONNECTION_OCTET}"
+        yield "trying", peers.device_address(state.number), f"{prefix}{TEST_CONNECTION_OCTET}"
     if state.lan_dns_port:
         for protocol in ("tcp", "udp"):
             yield "lan_asks", protocol, str(state.lan_dns_port)
@@ -213,7 +213,7 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
 
 def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield what a container may connect to."""
-    key = (endpoint.deployment, endpoint.workload)
+    key = endpoint.workload_key
     address = endpoint.address
     if key in state.internal:
         yield "internal", f'"tt{veth.last_ipv4_octet(address)}"', ""
@@ -228,13 +228,13 @@ def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Itera
         return
     # Members of a cluster often announce their own IP address to each other.
     for other in state.endpoints:
-        if other.address and (other.deployment, other.workload) in neighbours:
+        if other.address and other.workload_key in neighbours:
             yield "may_call_any", f"{address} . {other.address}", ""
 
 
 def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield the ports of a container that other devices may connect to."""
-    key = (endpoint.deployment, endpoint.workload)
+    key = endpoint.workload_key
     if key in state.on_network:
         yield "may_enter_any", endpoint.address, ""
         if key in state.open_to_devices:
@@ -249,7 +249,7 @@ def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterat
 def _backends(service: Service, state: NetworkState) -> list[str]:
     """Return the addresses to which a service's new connections go."""
     key = (service.deployment, service.workload)
-    own = (each for each in state.endpoints if (each.deployment, each.workload) == key)
+    own = (each for each in state.endpoints if each.workload_key == key)
     local = [e.address for e in own if e.name in state.healthy and service.replica in {"", e.slot}]
     if local and not service.is_spread:
         return sorted(local)
@@ -271,7 +271,7 @@ def _unready_backends(
 ) -> list[str]:
     """Return the running containers of a service that has no healthy one, local ones first."""
     key = (service.deployment, service.workload)
-    own = (each for each in state.published if (each.deployment, each.workload) == key)
+    own = (each for each in state.published if each.workload_key == key)
     local = sorted({each.address for each in own if service.replica in {"", each.slot}})
     return [*filter(None, (*local, *(each.unready for each in remotes)))]
 
@@ -322,7 +322,7 @@ def device_overlay_address(state: NetworkState) -> str:
 
     It is needed because traffic from a tunnel cannot reach loopback addresses.
     """
-    return f"{peers.subnet_prefix(state.number)}1" if state.number else LOOPBACK
+    return peers.device_address(state.number) if state.number else LOOPBACK
 
 
 def render_nft_update_script(desired: NftTable, current: NftTable) -> str:
@@ -362,7 +362,9 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
 
 def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:
     """Yield nftables map entries that spread load balancing buckets over the backends."""
-    for bucket in range(LB_BUCKET_COUNT if backends else 0):
+    if not backends:
+        return
+    for bucket in range(LB_BUCKET_COUNT):
         mark = LB_BUCKET_PACKET_MARK + bucket
         yield map_name, f"{key} . {mark}", backends[bucket % len(backends)]
 

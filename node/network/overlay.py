@@ -69,9 +69,8 @@ class OverlayNetwork:
         self._mesh = mesh
         self._slot_owner = slot_owner
         identity = agent.device.identity
-        key = identity.wireguard
         self.tunnel_port = port + TUNNEL_PORT_OFFSET
-        self._tunnel = WireGuardInterface(identity.device, key, self.tunnel_port)
+        self._tunnel = WireGuardInterface(identity.device, identity.wireguard, self.tunnel_port)
         self._is_connected = False
         """Whether the tunnels are needed, and configured."""
         self._announced: dict[str, bytes] | None = None
@@ -144,7 +143,7 @@ class OverlayNetwork:
             has_all_remotes=self._has_all_remotes,
             site_ports=_free_ports(state.site_ports, taken),
             remote_services=routes.remote_services,
-            remote_gateways=[f"{peers.subnet_prefix(each.number)}1" for each in remote_peers],
+            remote_gateways=[peers.device_address(each.number) for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
         )
 
@@ -178,7 +177,7 @@ class OverlayNetwork:
         numbers = peers.device_subnet_numbers(ledger.plan)
         if not self._is_connected or ledger.me not in numbers:
             return "", ()
-        source = f"{peers.subnet_prefix(numbers[ledger.me])}1"
+        source = peers.device_address(numbers[ledger.me])
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
     def lan_dns_records(self) -> peers.LanDnsRecords | None:
@@ -213,9 +212,9 @@ class OverlayNetwork:
     def _add_local_ports(self, state: NetworkState) -> NetworkState:
         """Add the ports of local containers and serverless functions to ``state``."""
         ledger = self._agent.ledger
-        attached = ((each.deployment, each.workload) for each in state.endpoints)
+        attached = (each.workload_key for each in state.endpoints)
         functions = (each.workload_key for each in state.function_ports)
-        local = frozenset[tuple[str, str]]((*attached, *functions))
+        local = frozenset((*attached, *functions))
         if self._cache_key != (ledger.revision, local):
             self._cache_key = (ledger.revision, local)
             self._update_cache(local)
@@ -272,7 +271,7 @@ class OverlayNetwork:
         announcements = dict[str, bytes]()
         before = self._announced or {}
         if is_known:  # process IDs first, so that peers reset no connection to a new process
-            called = (e for e in state.published if (e.deployment, e.workload) in state.served)
+            called = (e for e in state.published if e.workload_key in state.served)
             keys = {e.address: process_keys[e.address] for e in called if e.address in process_keys}
             announcements = peers.encode_process_ids(keys) | replica_announcements(state)
         for key in before.keys() - announcements.keys():
@@ -300,7 +299,7 @@ def replica_announcements(state: NetworkState) -> dict[str, bytes]:
     """Return the gossip entry of each local replica that peers may call, healthy or not."""
     running: dict[str, list[ContainerEndpoint]] = {}
     for endpoint in state.published:
-        if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
+        if endpoint.address and endpoint.workload_key in state.served:
             key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{endpoint.slot}"
             running.setdefault(key, []).append(endpoint)
     bodies = {}

@@ -146,6 +146,11 @@ def subnet_prefix(number: int) -> str:
     return f"240.{number >> 8}.{number & 255}."
 
 
+def device_address(number: int) -> str:
+    """Return a device's own overlay address, such as ``240.0.5.1``."""
+    return f"{subnet_prefix(number)}1"
+
+
 def tunnel_peers(
     ledger: Ledger,
     numbers: Mapping[str, int],
@@ -191,7 +196,7 @@ def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[st
     if not serving:
         return ()
     devices = list(dict.fromkeys([*serving, *online]))[:PROBED_TUNNELS_MAX]
-    return tuple(f"{subnet_prefix(numbers[each])}1" for each in devices)
+    return tuple(device_address(numbers[each]) for each in devices)
 
 
 def remote_replicas(
@@ -261,7 +266,7 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
         return None
     addresses = [f"{subnet_prefix(number)}{octet}" if octet else "" for octet in body or b"\0"]
     first, *others = addresses if owns else ("", *filter(None, addresses))
-    device = f"{subnet_prefix(number)}1"
+    device = device_address(number)
     return RemoteReplica(
         deployment=parts["deployment"],
         workload=parts["workload"],

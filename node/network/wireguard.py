@@ -106,7 +106,7 @@ class WireGuardInterface:
         if not exists:
             self._create()
         commands.run_checked("wg", "syncconf", self.name, "/dev/stdin", text=self._config(links))
-        address = f"{peers.subnet_prefix(number)}1"
+        address = peers.device_address(number)
         if exists and (self._applied is None or self._applied[0] != number):
             # Removing an address ends its connections, so a restarted daemon must keep it.
             assigned = commands.run("ip", "-4", "address", "show", "dev", self.name).stdout
@@ -129,7 +129,7 @@ class WireGuardInterface:
         self._applied = applied
         for peer in chosen:  # the peer would go on using its old keys for 15 s
             with suppress(OSError), socket(AF_INET, SOCK_DGRAM) as sock:
-                sock.sendto(b"", (f"{peers.subnet_prefix(peer.number)}1", DISCARD_PORT))
+                sock.sendto(b"", (peers.device_address(peer.number), DISCARD_PORT))
 
     def peer_stats(self) -> tuple[TunnelStats, ...]:
         """Return statistics for each peer, or nothing before the first `connect`."""

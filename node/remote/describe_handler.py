@@ -13,7 +13,7 @@ import msgspec
 from edge.errors import EdgeError
 from edge.remote.bodies import DeviceDiagnosticsRequest
 from node.containers import podman_api
-from node.containers.podman_api import PodmanApi, PodmanRequest
+from node.containers.podman_api import PodmanApi
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 
@@ -45,13 +45,12 @@ def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
 
 async def _podman_state(api: PodmanApi) -> dict[str, object]:
     """Return Podman's info and container list, or the error that prevented it."""
-    everything = PodmanRequest("GET", "/containers/json", {"all": "true"})
     try:
         async with asyncio.timeout(PODMAN_TIMEOUT):
-            info = await podman_api.run_in_thread(api.send_request, PodmanRequest("GET", "/info"))
-            listed = await podman_api.run_in_thread(api.send_request, everything)
-        containers = [{key: e.get(key) for key in CONTAINER_FIELDS} for e in listed.json() or ()]
-        return {"info": info.json(), "containers": containers}
+            info = await podman_api.run_in_thread(api.get, "/info")
+            listed = await podman_api.run_in_thread(api.get, "/containers/json", all="true")
+        containers = [{key: e.get(key) for key in CONTAINER_FIELDS} for e in listed or ()]
+        return {"info": info, "containers": containers}
     except TimeoutError:
         return {"trouble": f"Podman did not answer in {PODMAN_TIMEOUT:g} s"}
     except EdgeError as error:

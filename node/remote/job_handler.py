@@ -77,10 +77,10 @@ async def _wait_until_events_are_sent(journal: Journal) -> None:
 
 
 async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
-    is_done = run.state == "done"
-    if not is_done:
+    code = 0
+    if run.state != "done":
         await stream.send(exec_stream.STDERR + f"{_describe_failure(run)}\n".encode())
-    code = 0 if is_done else max(run.code, DEFAULT_FAILURE_EXIT_CODE)
+        code = max(run.code, DEFAULT_FAILURE_EXIT_CODE)
     await stream.send(exec_stream.encode_exit_code(code))
 
 

@@ -23,7 +23,11 @@ def journalctl_command(request: JournalRequest) -> list[str]:
         command.append(f"--since=-{int(request.since) + 1}s")
     if request.unit:
         command.append(f"--unit={request.unit}")
-    return command + ["--dmesg"] * request.kernel + ["--follow"] * request.follow
+    if request.kernel:
+        command.append("--dmesg")
+    if request.follow:
+        command.append("--follow")
+    return command
 
 
 async def serve(call: RemoteCall, stream: CallStream) -> None:

@@ -136,8 +136,7 @@ class MetricsReporter:
         if entry is None:
             return
         leaf = messages.BUFFERED_TOPIC_SUFFIX
-        share = BACKLOG_BANDWIDTH_SHARE
-        if not await self._send_within_budget(leaf, entry.encoded, share=share):
+        if not await self._send_within_budget(leaf, entry.encoded, share=BACKLOG_BANDWIDTH_SHARE):
             self._backlog_after = self._sample_at
             return
         self._backlog_after = self.clock() + BACKLOG_SEND_INTERVAL

@@ -138,8 +138,11 @@ def _decode(body: bytes) -> _Response:
 
 def _request_error(status: int, body: bytes, summary: str) -> RequestError:
     response = _decode(body)
-    last = response.results[-1] if response.results else None
-    reason = last.reason if last else str(response.error.get("reason", ""))
-    problem = last.problem if last else str(response.error.get("problem", ""))
+    if response.results:
+        reason = response.results[-1].reason
+        problem = response.results[-1].problem
+    else:
+        reason = str(response.error.get("reason", ""))
+        problem = str(response.error.get("problem", ""))
     detail = problem or f"the hub returned HTTP {status}"
     return RequestError(status, reason or "refused", f"{summary}: {detail}")

@@ -238,9 +238,11 @@ class HubConnection(Struct, kw_only=True):
         """Alternate between the direct route and the next neighbour's proxy."""
         if self._is_stuck:
             proxies = self.proxies()
-            is_direct_due = self._proxy is not None or not proxies
-            self._proxy = None if is_direct_due else proxies[self._tried % len(proxies)]
-            self._tried += not is_direct_due
+            if self._proxy is None and proxies:
+                self._proxy = proxies[self._tried % len(proxies)]
+                self._tried += 1
+            else:
+                self._proxy = None
             self._since = asyncio.get_running_loop().time()
 
     async def reconnect(self) -> None:

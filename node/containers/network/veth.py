@@ -43,6 +43,10 @@ class ContainerEndpoint(Struct, frozen=True, kw_only=True):
     host_name: str = ""
     ports: tuple[Port, ...] = ()
 
+    @property
+    def workload_key(self) -> tuple[str, str]:
+        return self.deployment, self.workload
+
 
 class AddressAllocator(Struct):
     """Allocates container addresses round-robin, to avoid reusing a recent one.

@@ -86,7 +86,8 @@ class ImagePull:
             except EdgeError:
                 if (index := min(self._indexes.values(), key=self._needed, default=None)) is None:
                     raise
-        self._config = index.config if index else self._config
+        if index:
+            self._config = index.config
         layers = index.layers if index else self._registry.layers
         stored = stored_layers.open_layers(self._store)
         pairs = zip(self._diff_ids, layers, strict=True)
@@ -188,10 +189,7 @@ class ImagePull:
 
     def _is_plausible(self, index: ImageIndex) -> bool:
         """Return False if unsigned sizes do not fit on the disk; another source may be honest."""
-        return self.request.is_built or self._has_room(self._needed(index))
-
-    def _has_room(self, needed: int) -> bool:
-        return self._registry.free_bytes() >= self.request.reserve + needed
+        return self.request.is_built or self._registry.has_room(self._needed(index))
 
     def _index(self, source: SourceConfig) -> ImageIndex | None:
         """Return the image's index according to a source, or None if that source has failed."""
@@ -242,7 +240,7 @@ class ImagePull:
             size = source.layer_size
             if not size and (index := self._index(source)):
                 size = index.sizes[position]
-            if size and not self._has_room(2 * size):
+            if size and not self._registry.has_room(2 * size):
                 self._reject(source, RuntimeFailure(f"{size // MIB} MiB do not fit on the disk"))
             if source not in self._failures:
                 layer = Layer(digest, size)
@@ -265,7 +263,7 @@ class ImagePull:
             memory_lock=self._memory_lock,
             clock=self._registry.clock,
             sleep=self._registry.sleep,
-            has_room=lambda: self._has_room(3 * layer.size),
+            has_room=lambda: self._registry.has_room(3 * layer.size),
             on_bytes=lambda: self._count(layer.digest, 0, self._client(source).name),
         )
 
@@ -286,7 +284,7 @@ class ImagePull:
         sent = 0
         try:
             for part in download.read():
-                self._check_room(2 * layer.size - sent)
+                self._registry.require_room(2 * layer.size - sent)
                 sent += len(part)
                 yield part
                 self._count(layer.digest, len(part), download.source.name)
@@ -328,15 +326,6 @@ class ImagePull:
                 self._progress.count(share, source_name)
                 return
         self._progress.count(0, source_name)  # a stored layer is being checked
-
-    def _check_room(self, needed: int) -> None:
-        """Raise before the disk fills up; other programs write to it too."""
-        if not self._has_room(needed):
-            free = self._registry.free_bytes()
-            reserve = self.request.reserve
-            problem = f"cannot finish the pull: it needs {needed // MIB} MiB of disk, "
-            space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
-            raise RuntimeFailure(problem + space)
 
 
 def _delta_base_digests(

@@ -4,7 +4,6 @@ Podman keeps every downloaded layer until the last one is unpacked. A layer's un
 size is in its gzip footer (RFC 1952, ISIZE); without that, a typical ratio is used.
 """
 
-import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
@@ -50,7 +49,7 @@ class ImageManifest(msgspec.Struct, frozen=True):
 
 def parse_manifest(body: bytes, digest: str) -> ImageManifest:
     """Parse an image manifest; raise `WireError` unless its digest is ``digest``."""
-    actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
+    actual = image_index.sha256_digest(body)
     if actual != digest:
         raise WireError(f"cannot use the image manifest: got digest {actual} instead of {digest}")
     return decoding.decode(body, ImageManifest, f"cannot read the manifest {digest}")

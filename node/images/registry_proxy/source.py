@@ -149,13 +149,11 @@ class ImageSource:
             client, repository = self._origins[self._first]
             try:
                 response = client.manifest(repository, wanted)
-                parsed = manifest.parse_manifest(response.body, wanted)
+                return manifest.parse_manifest(response.body, wanted)
             except EdgeError:
                 if self._first + 1 == len(self._origins):
                     raise
                 self._first += 1
-            else:
-                return parsed
 
     def size(self, digest: str) -> int | None:
         """Return a blob's size in bytes, or None if it does not belong to this image."""
@@ -250,20 +248,27 @@ class ImageSource:
 
         Other programs write to the same disk, so this is checked repeatedly.
         """
+        rest = blob.size - at + self._unpacked.get(blob.digest, 0)
+        if not self.has_room(rest):
+            self._partial.delete_chunks()
+            self.require_room(rest)
+
+    def has_room(self, needed: int) -> bool:
+        """Return whether this many bytes fit on the disk, besides the reserve."""
+        return self.free_bytes() >= self.request.reserve + needed
+
+    def require_room(self, needed: int) -> None:
+        """Raise `RuntimeFailure` before the disk fills up."""
         free = self.free_bytes()
         reserve = self.request.reserve
-        rest = blob.size - at + self._unpacked.get(blob.digest, 0)
-        if free < reserve + rest:
-            self._partial.delete_chunks()
-            free = self.free_bytes()
-        if free < reserve + rest:
-            problem = f"cannot finish the pull: it needs {rest // MIB} MiB of disk, "
+        if free < reserve + needed:
+            problem = f"cannot finish the pull: it needs {needed // MIB} MiB of disk, "
             space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
             raise RuntimeFailure(problem + space)
 
     def _has_room_to_spare(self) -> bool:
         """Return whether the disk has room for a saved chunk besides the whole image."""
-        return self.free_bytes() >= self.request.reserve + self._needed + CHUNK_BYTES
+        return self.has_room(self._needed + CHUNK_BYTES)
 
     def free_bytes(self) -> float:
         """Return the free space on the disk that holds Podman's storage."""

@@ -60,7 +60,7 @@ class DnsService:
             each.name: upstream
             + records.container_dns_args(
                 *self._names[each.name],
-                is_internal=(each.deployment, each.workload) in state.internal,
+                is_internal=each.workload_key in state.internal,
             )
             for each in state.published
             if each.address and each.name in self._names
@@ -94,7 +94,7 @@ class DnsService:
         return self._is_lan_outdated or bool(self._pool.draining_ports)
 
     def _host_names(self, endpoint: ContainerEndpoint, state: NetworkState) -> HostNames:
-        key = (endpoint.deployment, endpoint.workload)
+        key = endpoint.workload_key
         return tuple(state.allowed[key]), policy.extra_hosts(self._agent.ledger.deployments, *key)
 
     async def _port_conflict(self, state: NetworkState) -> site_dns.Status:

@@ -13,7 +13,7 @@ from edge import decoding
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyDestinationInfo
 from node.containers import podman_api
-from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest
+from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
 
@@ -79,8 +79,8 @@ class ContainerFiles(msgspec.Struct, frozen=True):
 
     async def mount_of(self, path: str) -> EnclosingMount | None:
         """Return the innermost mount that contains a path, or None."""
-        request = PodmanRequest("GET", f"/containers/{self.container}/json")
-        reply = await podman_api.run_in_thread(PodmanApi(self.podman).send_request, request)
+        api = PodmanApi(self.podman)
+        details = await podman_api.run_in_thread(api.get, f"/containers/{self.container}/json")
         wanted = PurePosixPath(posixpath.normpath(path))
         mounts = (
             EnclosingMount(
@@ -88,7 +88,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
                 source=Path(each["Source"]),
                 steps=wanted.relative_to(each["Destination"]).parts,
             )
-            for each in reply.json()["Mounts"]
+            for each in details["Mounts"]
             if wanted.is_relative_to(each["Destination"])
         )
         return min(mounts, key=lambda each: len(each.steps), default=None)

@@ -49,7 +49,6 @@ class ExecSession:
     def __init__(self, podman: str, name: str, request: ExecRequest) -> None:
         """``name`` is the ID of the exec session in Podman."""
         self._api = PodmanApi(podman)
-        self._podman = podman
         self._name = name
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
@@ -63,7 +62,7 @@ class ExecSession:
         upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
         request = StreamingRequest(verb="POST", path=path, headers=upgrade, body=body)
         async with pause_lock.prevent_pauses(pause_folder) as is_held:
-            self._stream = await podman_stream.send_request(self._podman, request)
+            self._stream = await podman_stream.send_request(self._api.url, request)
             await self._stream.read_status("start a command")
             if is_held:  # Podman answers before it calls the runtime
                 with suppress(TimeoutError):
@@ -106,13 +105,13 @@ class ExecSession:
             while True:
                 head = await reader.readexactly(FRAME_HEADER_BYTES)
                 left = int.from_bytes(head[4:], "big")
-                kind = exec_stream.STDERR if head[0] == exec_stream.STDERR[0] else None
+                kind = exec_stream.STDERR if head[:1] == exec_stream.STDERR else exec_stream.STDOUT
                 while left:
                     content = await reader.read(min(left, exec_stream.CHUNK_CONTENT_MAX))
                     if not content:
                         return
                     left -= len(content)
-                    yield (kind or exec_stream.STDOUT) + content
+                    yield kind + content
 
     async def write(self, content: bytes) -> None:
         """Write to the command's stdin, if it is running.

@@ -151,7 +151,8 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
             key = image_keys.make_key(repository, image)
             if not await context.runtime.has_image(key):
                 continue
-        if await _has_image(context, image := image.removeprefix("sha256:")):
+        image = image.removeprefix("sha256:")
+        if await podman_api.run_in_thread(PodmanApi(context.podman).exists, f"/images/{image}"):
             work = replica.workload
             at = next(e.target for e in work.volumes if e.source == volume.volume)
             return HelperContainer(name=name, image=image, user=work.user, folder=at)
@@ -165,11 +166,6 @@ def _new_helper_name() -> str:
     return f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{podman_api.HELPER_SUFFIX}"
 
 
-async def _has_image(context: HandlerContext, image: str) -> bool:
-    request = PodmanRequest("GET", f"/images/{image}/exists")
-    return (await call_podman(context, request, missing_is_fine=True)).status != HTTP_NOT_FOUND
-
-
 async def _remove(context: HandlerContext, helper: str) -> None:
     """Remove a helper container and its `STAGING_FOLDER` volume.
 
@@ -180,7 +176,7 @@ async def _remove(context: HandlerContext, helper: str) -> None:
     mounts = []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway
         mounts = (await call_podman(context, PodmanRequest("GET", f"{path}/json"))).json()["Mounts"]
-    with suppress(EdgeError):  # `remove_stale` tries again later
+    with suppress(EdgeError):  # the next copy tries again later
         await call_podman(context, PodmanRequest("DELETE", path, {"force": "true"}))
         for mount in mounts:
             if mount["Destination"] == STAGING_FOLDER:

@@ -45,7 +45,7 @@ def test_only_a_renumbered_device_recreates_the_container():
     label = passthrough.encode_device_numbers_label(
         {BY_ID: ADAPTER, "/dev/snd": SOUND, "/dev/kvm": None}
     )
-    assert passthrough.device_paths_in_label(label) == (BY_ID,)
+    assert tuple(passthrough.decode_device_numbers_label(label)) == (BY_ID,)
     moved = ResolvedDevice(path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),))
     assert not passthrough.device_numbers_differ(label, label)
     assert not passthrough.device_numbers_differ(
