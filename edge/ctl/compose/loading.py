@@ -154,7 +154,7 @@ def _select_services(
     section = top.get("services")
     if section is None:
         raise top.error("cannot find a service: write `services:` at the top")
-    declared = references.declared_services(top.node)
+    declared = references.read_section(top, "services")
     unknown = sorted(request.options.without - declared.keys())
     if unknown:
         known = ", ".join(sorted(declared))
@@ -178,6 +178,5 @@ def _select_services(
 
 def _is_enabled(at: YamlCursor, request: ConversionRequest) -> bool:
     """Return whether the active profiles enable a service."""
-    declared = at.get("profiles")
-    profiles = {each.text() for each in declared.as_list()} if declared is not None else set()
+    profiles = {each.text() for each in at.get_or_empty("profiles").as_list()}
     return not profiles or bool(request.options.profiles & {*profiles, ALL_PROFILES})

@@ -6,8 +6,8 @@ rejected here.
 
 from collections.abc import Collection, Iterator, Mapping
 
-from edge.ctl.compose.document import yaml_parser
-from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor
+from edge.ctl.compose import references
+from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import Notice
 from edge.text_utils import closest_match
 
@@ -31,14 +31,12 @@ def find_mistakes(top: YamlCursor, service: YamlCursor) -> Iterator[Notice]:
     for path, keys in NESTED_KEYS.items():
         valid = keys.split()
         for parent in _select(service, path.split(".")):
-            if not parent.is_map:
-                continue
-            for key, at in _entries(parent).items():
+            for key, at in parent.lenient_entries().items():
                 if key not in valid and not key.startswith("x-"):
                     advice = _suggest(key, valid) or "remove it"
                     yield Notice(f"warning: the unknown key {key} is ignored; {advice}", at)
-    yield from _unknown_dependencies(service, _declared(top, "services"))
-    yield from _undeclared_volumes(service, _declared(top, "volumes"))
+    yield from _unknown_dependencies(service, references.read_section(top, "services"))
+    yield from _undeclared_volumes(service, references.read_section(top, "volumes"))
 
 
 def _unknown_dependencies(service: YamlCursor, services: Collection[str]) -> Iterator[Notice]:
@@ -64,10 +62,6 @@ def _undeclared_volumes(service: YamlCursor, volumes: Collection[str]) -> Iterat
             yield Notice(f"warning: {problem}; {_suggest(source, volumes) or advice}", at)
 
 
-def _declared(top: YamlCursor, section: str) -> Collection[str]:
-    return top.get_or_empty(section).mapping_entries(yaml_parser.MAX_MERGED_ENTRIES).keys()
-
-
 def _select(at: YamlCursor, path: list[str]) -> Iterator[YamlCursor]:
     """Yield the nodes at a path. A node of the wrong type is left for its translator to report."""
     if not path:
@@ -79,10 +73,7 @@ def _select(at: YamlCursor, path: list[str]) -> Iterator[YamlCursor]:
 
 
 def _entries(at: YamlCursor) -> Mapping[str, YamlCursor]:
-    if isinstance(at.node, MapNode):
-        return {key: at.child(node, key) for key, node in at.node.entries.items()}
-    items = at.node.items if isinstance(at.node, ListNode) else ()
-    return {str(index): at.child(node, index) for index, node in enumerate(items)}
+    return at.lenient_entries() or {str(each.path[-1]): each for each in at.lenient_items()}
 
 
 def _text(at: YamlCursor) -> str:

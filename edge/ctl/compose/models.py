@@ -226,8 +226,12 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
         return self.fields[key].as_list() if key in self.fields else ()
 
 
+def manifest_fields(outcomes: Iterable[Translation]) -> list[ManifestField]:
+    return [each for each in outcomes if isinstance(each, ManifestField)]
+
+
 def build_workload_table(
-    parts: Iterable[ManifestField],
+    outcomes: Iterable[Translation],
 ) -> tuple[dict[str, object], dict[KeyPath, YamlCursor]]:
     """Assemble translated settings into a manifest's workload table.
 
@@ -236,7 +240,7 @@ def build_workload_table(
     """
     table: dict[str, object] = {}
     origins: dict[KeyPath, YamlCursor] = {}
-    for part in parts:
+    for part in manifest_fields(outcomes):
         *steps, last = part.path
         if last == APPEND_TO_LIST_MARKER:
             items = _subtable(table, steps[:-1]).setdefault(str(steps[-1]), [])

@@ -20,6 +20,7 @@ from edge.ctl.compose.models import (
     Notice,
     ReadingDifference,
     Translation,
+    manifest_fields,
 )
 from edge.ctl.compose.service import local_paths
 from edge.envelope import PAYLOAD_MAX
@@ -42,7 +43,7 @@ def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[T
     room = PAYLOAD_MAX - RESERVED_BYTES_PER_WORKLOAD * len(outcomes)
     size_by_source: dict[str, int] = {}
     for own in outcomes.values():
-        for field in (each for each in own if isinstance(each, ManifestField)):
+        for field in manifest_fields(own):
             room -= len(repr((field.path[1:], field.value)).encode())
             if isinstance(field, FolderMount):
                 size = size_by_source.get(str(field.value), 0)
@@ -60,7 +61,7 @@ def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[T
 
 
 def _with_volumes(own: Sequence[Translation], sent: set[str]) -> Iterator[Translation]:
-    fields = [each for each in own if isinstance(each, ManifestField)]
+    fields = manifest_fields(own)
     taken = {f"{e.value}:".split(":")[1] for e in fields if e.path[0] == "volumes"}
     taken |= {str(e.value).partition(":")[0] for e in fields if e.path[0] == "tmpfs"}
     for each in own:
@@ -97,10 +98,8 @@ def read_file(
 
 def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator[Translation]:
     """Move a workload's files to `mounts` unless `files` delivers them unchanged."""
-    paths = {each.path for each in own if isinstance(each, ManifestField)}
-    secrets = {
-        e.path: e.value for e in own if isinstance(e, ManifestField) and e.path[0] == "secrets"
-    }
+    paths = {each.path for each in manifest_fields(own)}
+    secrets = {each.path: each.value for each in manifest_fields(own) if each.path[0] == "secrets"}
     targets = [*secrets.values(), *(path[-1] for path in paths if path[0] in {"files", "mounts"})]
     legacy = _legacy_files(own, project)
     targets = [each for each in targets if each not in legacy]
@@ -118,8 +117,8 @@ def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator
             fits = size + len(file.content) <= FILES_MAX and count < MAX_FILE_COUNT
             is_plain = _is_plain_text(file) and ("permissions", each.path[1]) not in paths
             if each.path[1] in legacy or (fits and is_plain):
-                size = size + len(file.content)
-                count = count + 1
+                size += len(file.content)
+                count += 1
             else:
                 field = ManifestField(("mounts", each.path[1]), each.value, each.at)
         yield field
@@ -134,12 +133,13 @@ def is_template(file: FolderEntry) -> bool:
 
 def template_notices(own: Sequence[Translation], project: ComposeProject) -> Iterator[Translation]:
     """Yield a warning for each mount whose ``@{label}`` stays as it is, unlike in 0.2.0."""
-    for field in (e for e in own if isinstance(e, ManifestField) and "x-edge" not in e.at.path):
-        is_folder = isinstance(field, FolderMount)
+    for field in manifest_fields(own):
+        if "x-edge" in field.at.path:
+            continue
         if not any(map(is_template, _mounted_entries(field, own, project))):
             continue
         problem = f"warning: @{{…}} in {field.value} is not replaced with a device's label"
-        if is_folder and project.is_legacy():
+        if isinstance(field, FolderMount) and project.is_legacy():
             advice = "the folder is too large or has binary files, so mount the template by itself"
             yield Notice(f"{problem}: {advice}", field.at)
         elif not isinstance(field, FolderMount) or local_paths.is_small_text(field.folder):
@@ -160,17 +160,21 @@ def _mounted_entries(
 
 def _legacy_files(own: Sequence[Translation], project: ComposeProject) -> set[str | int]:
     """Return the targets that must stay in `files` to be templates or reloaded, as in 0.2.0."""
-    fields = [each for each in own if isinstance(each, ManifestField)]
+    fields = manifest_fields(own)
     is_reloaded = any(each.path == ("reload",) for each in fields)
     targets = set()
     for field in fields:
         file = read_file(field, own, project)
-        is_text = file is not None and not file.data and len(file.content) <= FILE_MAX
-        if file and is_text and (is_reloaded or is_template(file)) and project.is_legacy():
+        if file is None or not _is_small_text(file):
+            continue
+        if (is_reloaded or is_template(file)) and project.is_legacy():
             targets.add(field.path[1])
     return targets
 
 
+def _is_small_text(file: FolderEntry) -> bool:
+    return not file.data and len(file.content) <= FILE_MAX
+
+
 def _is_plain_text(file: FolderEntry) -> bool:
-    is_small_text = not file.data and len(file.content) <= FILE_MAX
-    return is_small_text and not (file.is_executable or LABEL_PLACEHOLDER_PATTERN.search(file.text))
+    return _is_small_text(file) and not (file.is_executable or is_template(file))

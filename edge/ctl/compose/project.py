@@ -18,7 +18,6 @@ from edge.ctl.compose import (
     secret_rules,
     stack_files,
 )
-from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import (
@@ -31,6 +30,7 @@ from edge.ctl.compose.models import (
     Translation,
     VolumeMapping,
     build_workload_table,
+    manifest_fields,
 )
 from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.selection import NODE_LABEL
@@ -113,22 +113,23 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     top = loaded.top
     services = loaded.services
     folder = posixpath.dirname(request.file)
+    has_networks = top.get_or_empty("networks").is_map
     project = ComposeProject(
         name=loaded.name,
         folder=folder,
         workloads=_workload_names(services),
         services=services,
-        volumes=_section(top, "volumes"),
-        secrets=_section(top, "secrets"),
-        configs=_section(top, "configs"),
-        networks=_section(top, "networks") if (at := top.get("networks")) and at.is_map else {},
+        volumes=references.read_section(top, "volumes"),
+        secrets=references.read_section(top, "secrets"),
+        configs=references.read_section(top, "configs"),
+        networks=references.read_section(top, "networks") if has_networks else {},
         referenced_ports=_referenced_ports(services),
         writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),
         dependencies=start_order.read_dependencies(services),
         override_files=tuple(request.options.more_files),
         prefers_build=request.options.prefers_build,
-        has_unselected_services=len(services) < len(references.declared_services(top.node)),
+        has_unselected_services=len(services) < len(references.read_section(top, "services")),
         reading=_chosen_reading(top),
         deployed_reading=request.options.deployed_reading,
         node=request.options.node,
@@ -173,10 +174,6 @@ def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
             raise at.error(f"workload name {workload!r} is empty or taken: rename this service")
         names[name] = workload
     return names
-
-
-def _section(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
-    return top.get_or_empty(key).mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
 
 
 def _texts(services: Mapping[str, YamlCursor], wanted: Iterable[str]) -> Iterator[str]:
@@ -233,11 +230,11 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     tables: dict[str, dict[str, object]] = {}
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
-        table, origins = build_workload_table(e for e in own if isinstance(e, ManifestField))
+        table, origins = build_workload_table(own)
         tables[workload] = table
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
-    swarm = stack.translate_stack(project, services, tables)
+    swarm = stack.translate_stack(project, tables)
     tagged += swarm.notices
     tables = _with_replication_defaults(project, swarm)
     tables = {name: _in_written_order(table) for name, table in tables.items()}
@@ -253,7 +250,8 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     split_notice = (
         stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
     )
-    notices += [split_notice] if is_split else []
+    if is_split:
+        notices.append(split_notice)
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
@@ -279,8 +277,7 @@ def _with_replication_defaults(
 
 def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
     """Return the texts of the inline configs that were not turned into secrets."""
-    fields = (each for each in outcomes if isinstance(each, ManifestField))
-    used = [each.value for each in fields if each.path[0] in {"files", "mounts"}]
+    used = [each.value for each in manifest_fields(outcomes) if each.path[0] in {"files", "mounts"}]
     inline = (each for each in outcomes if isinstance(each, InlineConfig))
     return {each.name: each.text for each in inline if each.name in used}
 

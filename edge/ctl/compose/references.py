@@ -31,10 +31,9 @@ def parse_root(text: str, file: str) -> MapNode:
     return root
 
 
-def declared_services(root: YamlNode) -> dict[str, YamlCursor]:
-    """Return the services of a Compose file by name."""
-    section = YamlCursor(node=root).get("services")
-    return section.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES) if section else {}
+def read_section(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
+    """Return the definitions in one of the `TOP_LEVEL_SECTIONS` by name."""
+    return top.get_or_empty(key).mapping_entries(yaml_parser.MAX_MERGED_ENTRIES)
 
 
 class ReferenceResolver:
@@ -55,7 +54,7 @@ class ReferenceResolver:
         Its paths are relative to ``folder``. The services in ``without`` are not extended.
         """
         root = self._resolve_includes(self._interpolate(root, scope, folder), scope, (root.file,))
-        services = declared_services(root)
+        services = read_section(YamlCursor(node=root), "services")
         if not services:
             return root
         nodes = {
@@ -97,9 +96,8 @@ class ReferenceResolver:
         for at in YamlCursor(node=root).walk_descendants(MAX_SCANNED_NODES):
             if isinstance(at.node, ScalarNode) and PATH_KEYS.intersection(at.path[-2:]):
                 path = at.node.text.partition(":")[0]
-                old, new = (
-                    posixpath.normpath(posixpath.join(e, path)) for e in (root.folder, folder)
-                )
+                old = posixpath.normpath(posixpath.join(root.folder, path))
+                new = posixpath.normpath(posixpath.join(folder, path))
                 if self._files.is_file(old) and not self._files.is_file(new):
                     return at
         return None
@@ -132,7 +130,7 @@ class ReferenceResolver:
         scope = self._files.scopes[file.node.file]
         if (name, scope) not in self._base_files:
             root = self._load(file, scope, posixpath.dirname(name))
-            self._base_files[name, scope] = declared_services(root)
+            self._base_files[name, scope] = read_section(YamlCursor(node=root), "services")
         return self._base_files[name, scope]
 
     def _resolve_includes(self, root: MapNode, scope: Scope, trail: tuple[str, ...]) -> MapNode:

@@ -24,6 +24,7 @@ from edge.ctl.compose.models import (
     SecretSource,
     Translation,
     build_workload_table,
+    manifest_fields,
 )
 from edge.ctl.compose.service import environment, passwords, syntax
 from edge.errors import ManifestError
@@ -76,7 +77,7 @@ def move_credentials_to_secrets(
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
     known = _secret_values(outcomes, entries, project)
-    paths = (field.path for own in outcomes.values() for field in _fields(own))
+    paths = (field.path for own in outcomes.values() for field in manifest_fields(own))
     names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
     _check_listed_entries(outcomes, project)
     verdicts: dict[tuple[str, str], bool] = {}  # several services may mount one large folder
@@ -115,7 +116,7 @@ def _check_listed_entries(
 ) -> None:
     """Report the listed entries that match nothing: a typing error must not expose a secret."""
     rules = project.secret_rules
-    fields = [each for own in outcomes.values() for each in _fields(own)]
+    fields = [each for own in outcomes.values() for each in manifest_fields(own)]
     names = {each.path[-1] for each in fields if each.path[0] == "env"}
     names |= {str(e.value).removeprefix("$") for e in fields if e.path[0] in {"secrets", "files"}}
     mounted = (each for each in fields if each.path[0] in {"files", "mounts", "seeds"})
@@ -139,16 +140,12 @@ def _is_mounted(path: str, sources: Sequence[str], project: ComposeProject) -> b
     return False
 
 
-def _fields(outcomes: Sequence[Translation]) -> list[ManifestField]:
-    return [each for each in outcomes if isinstance(each, ManifestField)]
-
-
 def _entries(
     workload: str, outcomes: Sequence[Translation], project: ComposeProject
 ) -> Iterator[PlaintextEntry]:
     """Yield a workload's environment variables and mounted files; the last duplicate wins."""
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
-    latest = {each.path: each for each in _fields(outcomes)}
+    latest = {each.path: each for each in manifest_fields(outcomes)}
     covered = [each.value for path, each in latest.items() if path[0] == "secrets"]
     for path, field in latest.items():
         if not isinstance(field.value, str):
@@ -282,9 +279,8 @@ def _seal_or_warn(
     if entry.file:
         source = replace(source, file=entry.file, text="")
     sealed = [*others, ManifestField(("secrets", name), target, at), source]
-    if (
-        entry.content and entry.content.is_executable
-    ):  # first, so that a config's own mode replaces it
+    if entry.content and entry.content.is_executable:
+        # It goes first, so that a config's own mode replaces it.
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
     obstacle = _obstacle(entry, outcomes) or _template_obstacle(entry, outcomes, project)
     obstacle = obstacle or _new_rejection(entry, outcomes, sealed, project)
@@ -327,7 +323,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
     if not entry.is_file and entry.text.endswith("\n"):
         return f"a secret variable cannot end in a newline; remove the newline, or {as_file}"
-    paths = {each.path for each in _fields(outcomes)}
+    paths = {each.path for each in manifest_fields(outcomes)}
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; combine several secrets in one file"
     return ""
@@ -358,7 +354,7 @@ def _new_rejection(
 
 def _rejection(workload: str, outcomes: Sequence[Translation], project: ComposeProject) -> str:
     """Return why the manifest parser rejects a workload, or ""."""
-    table, _ = build_workload_table(_fields([*mounted_files.choose_keys(outcomes, project)]))
+    table, _ = build_workload_table(mounted_files.choose_keys(outcomes, project))
     place = Place(source=Source(text=""))
     try:
         workloads.read_workload(workload, TomlTable(content=table, place=place), project.name)
@@ -372,7 +368,7 @@ def _command_warnings(
 ) -> Iterator[Notice]:
     """Warn of each command line that contains a credential; commands cannot be encrypted."""
     commands: dict[str, list[ManifestField]] = {}
-    for part in _fields(outcomes):
+    for part in manifest_fields(outcomes):
         if part.path[0] in COMMAND_FIELDS:
             commands.setdefault(str(part.path[0]), []).append(part)
     for field, parts in commands.items():

@@ -20,6 +20,7 @@ from edge import folders
 from edge.ctl.compose import credentials
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ProjectFiles, SecretSource
+from edge.ctl.compose.mounted_files import RESERVED_BYTES_PER_WORKLOAD
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.sealing import SECRETS_MAX
 from edge.ctl.compose.secret_rules import SecretRules
@@ -37,8 +38,6 @@ from edge.units import KIB
 
 RESERVED_BYTES = 8 * KIB
 """Room for the header and the rollout waves, which signing adds."""
-RESERVED_BYTES_PER_WORKLOAD = 3 * KIB
-"""Room for an image's digests and ports."""
 TOO_MANY_SECRETS = (
     f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
 )
@@ -84,7 +83,7 @@ def choose_seeds(
     candidates = []
     local = {}
     origins = {}
-    notices = []
+    notices = list(result.notices)
     for volume, (source, at) in _requested_seeds(result).items():
         path = posixpath.normpath(posixpath.join(base, source))
         origins[volume] = at
@@ -121,7 +120,6 @@ def choose_seeds(
             problem += f"; {rules.format_public_advice(own.path)}"
         local[each.volume] = LocalFolder(own.path, problem, own.is_read_only, is_required)
     local = {volume: folder for volume, folder in local.items() if volume not in empty}
-    notices[:0] = result.notices
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 
 

@@ -57,6 +57,4 @@ def _is_swarm_service(service: YamlCursor) -> bool:
 
 def _definitions(top: YamlCursor, key: str) -> Iterable[YamlCursor]:
     at = find(top, key)
-    if at is None or not isinstance(at.node, MapNode):
-        return ()
-    return (at.child(node, name) for name, node in at.node.entries.items())
+    return at.lenient_entries().values() if at else ()

@@ -144,6 +144,18 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def is_map(self) -> bool:
         return isinstance(self.node, MapNode)
 
+    def lenient_entries(self) -> dict[str, "YamlCursor"]:
+        """Return the entries of a mapping, however many; any other node has none."""
+        if not isinstance(self.node, MapNode):
+            return {}
+        return {key: self.child(node, key) for key, node in self.node.entries.items()}
+
+    def lenient_items(self) -> tuple["YamlCursor", ...]:
+        """Return the items of a list, however many; any other node has none."""
+        if not isinstance(self.node, ListNode):
+            return ()
+        return tuple(self.child(node, index) for index, node in enumerate(self.node.items))
+
     def mapping_entries(self, max_entries: int = MAX_COLLECTION_ENTRIES) -> dict[str, "YamlCursor"]:
         """Return the entries of a mapping by key; an empty node has none."""
         if self.is_empty:
@@ -151,7 +163,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         if not isinstance(self.node, MapNode):
             raise self.invalid_value_error("write a mapping of `key: value` entries")
         self._check_length(len(self.node.entries), max_entries)
-        return {key: self.child(node, key) for key, node in self.node.entries.items()}
+        return self.lenient_entries()
 
     def items(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list; an empty node has none."""
@@ -160,7 +172,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         if not isinstance(self.node, ListNode):
             raise self.invalid_value_error("write a list, `[…]` or lines that begin with `- `")
         self._check_length(len(self.node.items), MAX_COLLECTION_ENTRIES)
-        return tuple(self.child(node, at) for at, node in enumerate(self.node.items))
+        return self.lenient_items()
 
     def as_list(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list, or a single scalar as a list of one."""
@@ -221,12 +233,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             cursor = stack.pop()
             limit -= 1
             yield cursor
-            if isinstance(cursor.node, MapNode):
-                entries = reversed([*cursor.node.entries.items()])
-                stack += [cursor.child(node, key) for key, node in entries]
-            elif isinstance(cursor.node, ListNode):
-                items = reversed([*enumerate(cursor.node.items)])
-                stack += [cursor.child(node, index) for index, node in items]
+            stack += reversed((*cursor.lenient_entries().values(), *cursor.lenient_items()))
 
     def _check_length(self, count: int, limit: int) -> None:
         if count > limit:
@@ -234,11 +241,10 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _to_python(cursor: YamlCursor) -> object:
-    if isinstance(cursor.node, MapNode):
-        entries = cursor.node.entries.items()
-        return {key: _to_python(cursor.child(node, key)) for key, node in entries}
-    if isinstance(cursor.node, ListNode):
-        return [_to_python(cursor.child(node, at)) for at, node in enumerate(cursor.node.items)]
+    if cursor.is_map:
+        return {key: _to_python(each) for key, each in cursor.lenient_entries().items()}
+    if cursor.is_list:
+        return [_to_python(each) for each in cursor.lenient_items()]
     text = cursor.text()
     if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
         return text

@@ -75,7 +75,7 @@ def _secrets(service: ComposeService) -> Iterator[Translation]:
         if any(other == name and to != target for other, to, _ in references[index + 1 :]):
             # A manifest mounts each secret once. The last entry keeps the name.
             secret = syntax.to_manifest_name(f"copy-{index}-{name}")
-            if not (source.get("file") or source.get("environment")):
+            if not (file or source.get("environment")):
                 problem = f"{path} is not mounted: an external secret can have only one target"
                 yield Notice(f"warning: {problem}; declare a second secret", at)
                 continue

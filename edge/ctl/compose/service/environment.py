@@ -110,9 +110,7 @@ def entry_value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | N
 
 
 def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
-    at = service.fields.get("env_file")
-    if at is None:
-        return ()
+    at = service.at.get_or_empty("env_file")
     return (at,) if at.is_map else at.as_list()
 
 

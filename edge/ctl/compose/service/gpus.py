@@ -54,7 +54,7 @@ def _translate_request(request: YamlCursor) -> Iterator[Translation]:
             raise keys.unsupported_key_error(key, at, {}, REQUEST_KEYS)
     driver = _driver(request)
     count = request.get("count")
-    ids = listed.as_list() if (listed := request.get("device_ids")) else ()
+    ids = request.get_or_empty("device_ids").as_list()
     if driver not in CDI_PREFIX_BY_DRIVER:
         problem = "this device request is ignored: its driver is not nvidia, amd or cdi"
         yield Notice(f"warning: {problem}; list a CDI name or a file under `devices`", request)
@@ -72,8 +72,8 @@ def _translate_request(request: YamlCursor) -> Iterator[Translation]:
 
 
 def _driver(request: YamlCursor) -> str:
-    if (driver := request.get("driver")) and driver.text():
-        return driver.text()
+    if driver := request.get_or_empty("driver").text():
+        return driver
     listed = request.get("capabilities")
     capabilities = {each.text() for each in listed.as_list()} if listed else {"gpu"}
     return "nvidia" if capabilities & NVIDIA_CAPABILITIES else ""

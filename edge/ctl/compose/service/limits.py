@@ -101,8 +101,8 @@ def _capabilities(service: ComposeService) -> Iterator[Translation]:
         notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGED_MODE_HINT}"
         yield Notice(notice, added.pop(ALL_CAPABILITIES))
         defaults = set(ROOT_CAPABILITIES) - dropped
-    security = service.get("x-edge", "security")
-    if security is not None and security.is_map and security.get("capabilities") is not None:
+    security = service.at.get_or_empty("x-edge", "security")
+    if security.is_map and security.get("capabilities") is not None:
         return  # that list is complete
     for name, at in sorted(added.items()):
         yield ManifestField.list_item("security.capabilities", name, at)
@@ -152,7 +152,8 @@ def _device(at: YamlCursor) -> str:
         )
     source, target, access = (*parts, "", "")[:3]
     if target and not target.startswith("/"):
-        target, access = "", target
+        access = target
+        target = ""
     access = access.replace("m", "")
     inside = f":{target}" if target and target != source else ""
     return f"{source}{inside}" + (f":{access}" if access in {"r", "w"} else "")

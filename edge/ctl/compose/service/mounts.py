@@ -98,7 +98,7 @@ def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
     if kind == "bind" and not name.startswith(("/", ".", "~")):
         name = f"./{name}"
     target_path = posixpath.normpath(target.text())
-    propagation = mode.text() if (mode := at.get("bind", "propagation")) is not None else ""
+    propagation = at.get_or_empty("bind", "propagation").text()
     return ComposeMount(
         source=name,
         target=target_path,
@@ -106,7 +106,7 @@ def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
         at=at,
         propagation=propagation,
         subpath=part.text() if part else "",
-        has_nocopy=(nocopy := at.get("volume", "nocopy")) is not None and nocopy.text() == "true",
+        has_nocopy=at.get_or_empty("volume", "nocopy").text() == "true",
     )
 
 

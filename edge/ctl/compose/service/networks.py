@@ -5,7 +5,7 @@ Release 0.2.0 ignored ``networks`` and ``labels``, so a mistake in them is a war
 
 from collections.abc import Iterator
 
-from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor
+from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
 from edge.manifest.scalars import MAX_SHORT_TEXT_CHARS
 
@@ -59,9 +59,6 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
     definition = service.project.networks.get(key)
     settings = _entries(definition)
     external = settings.get("external")
-    is_external = external is not None and (
-        external.is_map or _text(external).lower() in TRUE_WORDS
-    )
     if definition is None and key != DEFAULT_NETWORK:
         text = f"network {key} is not declared: add `{key}:` under the top-level `networks`"
         yield Notice(f"warning: {text}", entry)
@@ -69,7 +66,7 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
         text = f"the service gets no LAN address of its own from the {driver} network {key}"
         yield Notice(f"warning: {text}; {PUBLISH_ADVICE}", settings["driver"])
         return
-    elif external and is_external:
+    elif external and (external.is_map or _text(external).lower() in TRUE_WORDS):
         name = _text(external, "name") or _text(definition, "name") or key
         yield from _external_notices(service, name, external)
     if entry is service.at:
@@ -118,17 +115,14 @@ def traefik_notices(service: ComposeService) -> Iterator[Notice]:
 
 
 def _entries(at: YamlCursor | None) -> dict[str, YamlCursor]:
-    """Return the entries of a mapping; any other node has none."""
-    if at is None or not isinstance(at.node, MapNode):
-        return {}
-    return at.mapping_entries(max_entries=len(at.node.entries))
+    return at.lenient_entries() if at else {}
 
 
-def _items(at: YamlCursor | None) -> list[YamlCursor]:
+def _items(at: YamlCursor | None) -> tuple[YamlCursor, ...]:
     """Return the items of a list, or a single value; any other node has none."""
-    if at is not None and isinstance(at.node, ListNode):
-        return [at.child(node, index) for index, node in enumerate(at.node.items)]
-    return [at] if at is not None and at.is_scalar else []
+    if at is None:
+        return ()
+    return (at,) if at.is_scalar else at.lenient_items()
 
 
 def _text(at: YamlCursor | None, key: str = "") -> str:

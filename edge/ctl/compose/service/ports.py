@@ -13,7 +13,13 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    ManifestField,
+    Notice,
+    Translation,
+    manifest_fields,
+)
 from edge.manifest.converters import PORTS_MAX
 
 _RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
@@ -67,7 +73,7 @@ def translate_published_ports(service: ComposeService) -> Iterator[Translation]:
 
 def container_ports(service: ComposeService) -> dict[str, YamlCursor]:
     """Return the container's side of each published mapping: ``80`` or ``50-53/udp``."""
-    fields = (each for each in _published(service) if isinstance(each, ManifestField))
+    fields = manifest_fields(_published(service))
     return {e.value.container_side: e.at for e in fields if isinstance(e.value, PortMapping)}
 
 
@@ -141,7 +147,7 @@ def assign_host_ports(
     outcomes: Mapping[str, Sequence[Translation]], project: str
 ) -> dict[str, list[Translation]]:
     """Return each workload's settings with its ports in manifest syntax, all with a host port."""
-    fields = (e for own in outcomes.values() for e in own if isinstance(e, ManifestField))
+    fields = (e for own in outcomes.values() for e in manifest_fields(own))
     mappings = (each.value for each in fields if isinstance(each.value, PortMapping))
     taken = {n for each in mappings for n in range(each.host, each.host + each.count)}
     return {
@@ -154,7 +160,7 @@ def _with_host_ports(
     outcomes: Sequence[Translation], name: str, taken: set[int]
 ) -> Iterator[Translation]:
     """Yield one workload's settings, and add the ports that it is assigned to ``taken``."""
-    settings = {each.path: each.value for each in outcomes if isinstance(each, ManifestField)}
+    settings = {each.path: each.value for each in manifest_fields(outcomes)}
     is_scaled = settings.get(("replicas",), 1) not in (0, 1) and ("publish",) not in settings
     for item in outcomes:
         if not isinstance(item, ManifestField) or not isinstance(item.value, PortMapping):

@@ -3,7 +3,14 @@
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    Notice,
+    Translation,
+    manifest_fields,
+)
 from edge.ctl.compose.service import builds, network, syntax
 from edge.ctl.compose.stack_files import TEMPLATE
 from edge.manifest.sections import NO_TIMEOUT_TEXT
@@ -53,8 +60,7 @@ def _image(service: ComposeService) -> Iterator[Translation]:
     if image is None:
         raise service.at.error("cannot run the service without an image: write `image: …`")
     if (shared := _find_shared_build(service, image.text())) is not None:
-        translated = builds.translate_build(service, shared)
-        yield from (each for each in translated if isinstance(each, ManifestField))
+        yield from manifest_fields(builds.translate_build(service, shared))
         return
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
@@ -130,7 +136,7 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
 def _is_needed(service: ComposeService) -> bool:
     """Return whether another service waits for this job to finish, without a condition."""
     project = service.project
-    lists = filter(None, (at.get("x-edge", "needs") for at in project.services.values()))
+    lists = (at.get_or_empty("x-edge", "needs") for at in project.services.values())
     needs = (each.text().removesuffix(":optional") for at in lists for each in at.as_list())
     dependencies = filter(None, (each.get(service.name) for each in project.dependencies.values()))
     has_dependant = any(not each.is_link for each in dependencies)

@@ -56,17 +56,18 @@ def translate_dependencies(service: ComposeService) -> Iterator[Translation]:
 
 
 def _depends_on(service: YamlCursor) -> dict[str, ServiceDependency]:
-    at = service.get("depends_on")
-    if at is None:
-        return {}
+    at = service.get_or_empty("depends_on")
     if not at.is_map:
         return {e.text(): ServiceDependency(condition=STARTED, at=e) for e in at.items()}
     return {name: _read_dependency(entry) for name, entry in at.mapping_entries().items()}
 
 
 def _read_dependency(at: YamlCursor) -> ServiceDependency:
-    condition, required = (at.get(key) if at.is_map else None for key in ("condition", "required"))
-    is_optional = required is not None and required.is_scalar and required.text().lower() == "false"
+    if not at.is_map:
+        return ServiceDependency(condition=STARTED, at=at)
+    condition = at.get("condition")
+    required = at.get_or_empty("required")
+    is_optional = required.is_scalar and required.text().lower() == "false"
     return ServiceDependency(
         condition=condition.text() if condition else STARTED, is_required=not is_optional, at=at
     )

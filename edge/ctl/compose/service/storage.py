@@ -22,7 +22,6 @@ from edge.manifest.mounts import KERNEL_FOLDERS
 
 def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     """Yield the volumes, tmpfs mounts and shared memory size."""
-    fields = service.fields
     for entry in service.get_list("volumes_from"):
         yield from _volumes_from(service, entry)
     for entry in service.at.get_or_empty("volumes").items():
@@ -32,8 +31,7 @@ def translate_mounts(service: ComposeService) -> Iterator[Translation]:
             yield from _mount(service, mounts.parse_mount(service.name, entry))
     for entry in service.get_list("tmpfs"):
         yield ManifestField.list_item("tmpfs", _tmpfs(entry), entry)
-    if "shm_size" in fields:
-        at = fields["shm_size"]
+    if at := service.get("shm_size"):
         yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
 
 

@@ -3,7 +3,7 @@
 import re
 
 from edge import names
-from edge.ctl.compose.document.nodes import ListNode, YamlCursor
+from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import Notice
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.stack_files import find, text_at
@@ -27,10 +27,10 @@ def read_constraints(
     at = find(service, "deploy", "placement", "constraints")
     if at is None:
         return {}, []
-    items = at.node.items if isinstance(at.node, ListNode) else (at.node,)
+    entries = at.lenient_items() if at.is_list else (at.child(at.node, 0),)
     labels: dict[str, str] = {}
     notices = []
-    for entry in (at.child(node, index) for index, node in enumerate(items)):
+    for entry in entries:
         try:
             label = _required_label(text_at(entry), has_secrets=has_secrets)
         except ValueError as error:

@@ -53,6 +53,10 @@ class _Service(msgspec.Struct, frozen=True, kw_only=True):
     table: Table
     notices: list[Notice] = []
 
+    @property
+    def mode(self) -> str:
+        return text_at(self.deploy("mode"))
+
     def deploy(self, *keys: str) -> YamlCursor | None:
         return find(self.at, "deploy", *keys)
 
@@ -64,18 +68,16 @@ class _Service(msgspec.Struct, frozen=True, kw_only=True):
         self.notices.append(Notice(text, at or self.at))
 
 
-def translate_stack(
-    project: ComposeProject, cursors: Mapping[str, YamlCursor], tables: Mapping[str, Table]
-) -> Stack:
+def translate_stack(project: ComposeProject, tables: Mapping[str, Table]) -> Stack:
     """Return the workload tables with the Swarm keys of their services applied."""
     services = {
         project.workloads[name]: _Service(
             name=name, at=at, table=dict(tables[project.workloads[name]])
         )
-        for name, at in cursors.items()
+        for name, at in project.services.items()
     }
     for service in services.values():
-        if project.is_swarm or text_at(service.deploy("mode")) not in JOB_MODES:
+        if project.is_swarm or service.mode not in JOB_MODES:
             _apply_job_mode(service)
     head: Table = {}
     placements: dict[str, SwarmPlacement] = {}
@@ -104,7 +106,7 @@ def _apply_job_mode(service: _Service) -> None:
     table = service.table
     attempts = text_at(policy, "max_attempts")
     condition = text_at(policy, "condition")
-    if text_at(service.deploy("mode")) in JOB_MODES:
+    if service.mode in JOB_MODES:
         if service.overrides("health", "hours", "reload", "replicas"):
             advice = "remove `health`, `hours`, `reload` and `replicas` from x-edge"
             service.notify(f"the job mode is ignored: {advice}", service.deploy("mode"))
@@ -125,7 +127,7 @@ def _place_services(
 ) -> dict[str, SwarmPlacement]:
     """Apply constraints, modes, failover and the routing mesh, unless the user chose a device."""
     labels = {name: _read_labels(each) for name, each in services.items()}
-    is_together = _must_share_a_device(project, services)
+    is_free = not (project.node or _must_share_a_device(project, services))
     has_conflict = len({repr(sorted(each.items())) for each in labels.values() if each}) > 1
     has_conflict |= any(each.overrides("require") for each in services.values())
     # `docker stack deploy` rejects conditions, so such a file relies on Compose's start order.
@@ -134,9 +136,9 @@ def _place_services(
     )
     placements = {}
     for name, service in services.items():
-        is_global = text_at(service.deploy("mode")) in GLOBAL_MODES
+        is_global = service.mode in GLOBAL_MODES
         is_global &= not service.overrides("every", "replicas", "failover", "rejoin")
-        if project.node or is_together:
+        if not is_free:
             why = "--on chooses the device" if project.node else "all services must share a device"
             if is_global:
                 service.notify(
@@ -145,7 +147,6 @@ def _place_services(
             if labels[name] and (project.node or has_conflict):
                 service.notify(f"placement is ignored, because {why}", service.deploy("placement"))
                 labels[name] = {}
-        is_free = not (project.node or is_together)
         can_move = is_free and not has_conditions and NODE_LABEL not in labels[name]
         placements[name] = SwarmPlacement(
             labels=labels[name],
@@ -164,10 +165,9 @@ def _must_share_a_device(project: ComposeProject, services: Mapping[str, _Servic
 
 
 def _read_labels(service: _Service) -> dict[str, str]:
-    if service.deploy("placement", "preferences") is not None:
+    if at := service.deploy("placement", "preferences"):
         effect = "replicas are spread over sites, and then over devices"
         advice = "to favour some devices, write `x-edge: { prefer: { KEY: VALUE } }`"
-        at = service.deploy("placement", "preferences")
         service.notify(f"placement preferences are ignored: {effect}; {advice}", at)
     if service.overrides("require", "every"):
         return {}
@@ -200,8 +200,7 @@ def _uses_routing_mesh(service: _Service) -> bool:
         service.notify(f"{problem}; {advice}", at)
     if not local and text_at(service.deploy("update_config", "order")) == "start-first":
         effect = "a replica that publishes a port stops before its replacement starts"
-        is_global = text_at(service.deploy("mode")) in GLOBAL_MODES
-        if service.table.get("replicas") == 1 and not is_global:
+        if service.table.get("replicas") == 1 and service.mode not in GLOBAL_MODES:
             effect += "; to avoid downtime, run two replicas on two devices"
         service.notify(effect, at)
     return not local
