@@ -41,7 +41,8 @@ def restore_images(fleet: Fleet, node: str) -> list[ImageRow]:
                     raise
                 lead = "warning: cannot copy" if row.current else "note: skipped the older image"
                 fleet.ui.print_message(f"{lead} {name}: {error}")
-                lost += [name] if row.current else []
+                if row.current:
+                    lost.append(name)
             else:
                 fleet.ui.print_message(f"{name}: copied from {node}")
                 restored.append(row)
@@ -65,7 +66,9 @@ def _copy_image(fleet: Fleet, hub: BlobClient, node: str, row: ImageRow) -> None
     sizes = {each.digest: each.size for each in index.layers}
     stored = hub.query(blobs=sizes, verify=True).pack_sizes
     with progress_bar.show_progress(row.image) as report:
-        for digest, size in ((key, size) for key, size in sizes.items() if key not in stored):
+        for digest, size in sizes.items():
+            if digest in stored:
+                continue
             with tempfile.TemporaryFile() as file:
                 with call(digest) as stream:
                     pack = packs.ChunkStream(iter(partial(stream.take, IDLE_TIMEOUT), None))

@@ -40,12 +40,9 @@ class IgnoreRules:
 
     def may_include_below(self, folder: str) -> bool:
         """Return whether an exception may match something in an ignored folder."""
-        for rule in (each for each in self._rules if each.is_exception):
-            start = rule.literal_start
-            inside = f"{folder}/"
-            if start.startswith(inside) or inside.startswith(start):
-                return True
-        return False
+        inside = f"{folder}/"
+        starts = (rule.literal_start for rule in self._rules if rule.is_exception)
+        return any(start.startswith(inside) or inside.startswith(start) for start in starts)
 
 
 def _translate(token: str) -> str:

@@ -66,12 +66,15 @@ class ImageUploader:
 
         With ``verify`` the hub first reads its copies, so that damaged ones are replaced.
         """
-        wanted, old = map(hub_images.stored_platforms, (workloads, deployed))
+        wanted = hub_images.stored_platforms(workloads)
+        old = hub_images.stored_platforms(deployed)
         if not wanted:
             return
         with closing(self._fleet.hub.new_blob_client()) as hub:
             stored = hub.query(images=wanted, verify=verify).images
-            for image, platform in (pair for key, pair in wanted.items() if key not in stored):
+            for image_id, (image, platform) in wanted.items():
+                if image_id in stored:
+                    continue
                 variant = (image.reference, platform.architecture)
                 previous = [
                     k for k, (i, p) in old.items() if (i.reference, p.architecture) == variant

@@ -92,7 +92,7 @@ def _describe_workload(
             if is_replicated and not moves.startswith(NO_FAILOVER_MESSAGE):
                 holder = simulator.site.running[slots[0]].node  # it chooses its standbys itself
                 moves = f"fails over to a device with a copy if {holder} goes down"
-            yield at + _on_site(simulator, moves, workload)
+            yield at + _on_site(simulator.site, moves, workload)
         if len(placed) > MAX_SITES_SHOWN:
             yield f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
 
@@ -102,20 +102,19 @@ def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
     return [] if deployment.together else [service.name for service in services]
 
 
-def _on_site(simulator: FailureSimulator, moves: str, workload: Workload) -> str:
+def _on_site(site: SiteSnapshot, moves: str, workload: Workload) -> str:
     if workload.failover == "strict":
-        return _describe_strict(simulator, moves)
+        return _describe_strict(site, moves)
     if moves.startswith(NO_FAILOVER_MESSAGE):
         return moves
-    return f"{moves}; {_describe_split_brain(len(simulator.site.nodes), workload.name)}"
+    return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
 
 
-def _describe_strict(simulator: FailureSimulator, moves: str) -> str:
+def _describe_strict(site: SiteSnapshot, moves: str) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
-    site = simulator.site
     voters = site.voters
-    count = len(site.voters)
-    need = quorum_size(len(site.voters))
+    count = len(voters)
+    need = quorum_size(count)
     if not count:
         return f"does not run: {site.name} has no voters (quorum); see `edgectl site voters`"
     if count == 1:

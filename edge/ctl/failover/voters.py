@@ -98,7 +98,7 @@ def voter_transition_steps(
 def voter_quorum_messages(voters: int, devices: int) -> tuple[str, ...]:
     """Describe how many failures a quorum of ``voters`` out of ``devices`` devices tolerates."""
     need = quorum_size(voters)
-    lost = voters - quorum_size(voters)
+    lost = voters - need
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
     if voters == 2:  # noqa: PLR2004 - the most common question
         advice = "add a witness (a third, cordoned device) so that either may fail"

@@ -30,32 +30,21 @@ INHERITED_ENV_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
 """Prefixes of environment variables that Python and its libraries read at startup."""
 
 
-class KeyAgentSigner:
-    """Signs with an operator's private key by asking the key agent, which holds the key."""
+class _AgentKey(msgspec.Struct, frozen=True):
+    """Signs and decrypts by asking the key agent, which holds the operator's private key."""
 
-    def __init__(self, path: Path, public: str) -> None:
-        """Store the agent's socket path and the public key to sign with."""
-        self._path = path
-        self.public = public
+    address: Path
+    public: str
 
     def sign(self, message: bytes) -> bytes:
         """Return the detached signature, 64 bytes."""
         request = keyring.SignRequest(key=self.public, message=sealing.to_text(message))
-        return sealing.from_text(_request_value(self._path, request))
-
-
-class KeyAgentDecryptor:
-    """Decrypts with an operator's private key by asking the key agent, which holds the key."""
-
-    def __init__(self, path: Path, public: str) -> None:
-        """``path`` is the key agent's socket; ``public`` (a signing key) names the operator."""
-        self._path = path
-        self._key = public
+        return sealing.from_text(_request_value(self.address, request))
 
     def open(self, box: bytes) -> bytes:
         """Decrypt a message (NaCl sealed box) that was encrypted for the operator."""
-        request = keyring.DecryptRequest(key=self._key, box=sealing.to_text(box))
-        return sealing.from_text(_request_value(self._path, request))
+        request = keyring.DecryptRequest(key=self.public, box=sealing.to_text(box))
+        return sealing.from_text(_request_value(self.address, request))
 
 
 def socket_path() -> Path:
@@ -70,12 +59,9 @@ def find_unlocked_key(public: str) -> OperatorKey | None:
     """Return the operator key with this public key from the key agent, or None if it is locked."""
     for held in list_keys():
         if held.public == public:
+            key = _AgentKey(socket_path(), public)
             return OperatorKey(
-                name=held.name,
-                public=public,
-                seal=held.seal,
-                signer=KeyAgentSigner(socket_path(), public),
-                opener=KeyAgentDecryptor(socket_path(), public),
+                name=held.name, public=public, seal=held.seal, signer=key, opener=key
             )
     return None
 
@@ -181,8 +167,7 @@ def _listen(address: Path) -> socket.socket:
     try:
         address.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
         address.parent.chmod(files.PRIVATE_FOLDER_MODE)
-        with suppress(FileNotFoundError):
-            address.unlink()
+        address.unlink(missing_ok=True)
         listener.bind(str(address))
         address.chmod(files.PRIVATE_MODE)
         listener.listen(LISTEN_BACKLOG)

@@ -188,9 +188,8 @@ def load_completion_names(folder: Path) -> CompletionNames:
 def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
-    stored = _read(
-        folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile
-    )  # first, because a parallel command writes it last
+    # Read this file first, because a parallel command writes it last.
+    stored = _read(folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile)
     content = files.read(folder / TRUST_CHAIN_FILE, at_most=MAX_TRUST_CHAIN_BYTES)
     chain = content.split(b"\n") if content else []  # one envelope on each line
     for data in chain:
@@ -208,10 +207,13 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     ledger.names.update(stored.names)
     ledger.releases.update(_read(folder / RELEASES_FILE, dict[str, ReleaseHead]))
     ledger.approvals.update(stored.approvals)
-    store = TrustStore(folder=folder, ledger=ledger, chain=chain)
-    store.signed.update(stored.signed)
-    store.first_seen.update(stored.first_seen)
-    return store
+    return TrustStore(
+        folder=folder,
+        ledger=ledger,
+        chain=chain,
+        signed=stored.signed,
+        first_seen=stored.first_seen,
+    )
 
 
 def require_verified_document(verdict: Accepted | Known | Refused, subject: str) -> None:

@@ -11,12 +11,11 @@ from collections.abc import Callable, Sequence
 from typing import Protocol, TextIO
 
 from edge.ctl.output import terminal
-from edge.text_utils import replace_unprintable
+from edge.text_utils import ELLIPSIS, replace_unprintable
 
 ANSI_CURSOR_UP = "\x1b[{}F"
 ANSI_CLEAR_BELOW = "\x1b[J"
 LINES_RESERVED_FOR_PROMPT = 1  # lines of the screen left for the prompt
-ELLIPSIS = "…"
 REPEAT_INTERVAL = 60.0
 """Seconds before a line is printed again, so that a retry loop does not flood the log."""
 

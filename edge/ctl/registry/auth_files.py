@@ -63,15 +63,15 @@ def find_login(
 ) -> RegistryAccess | CredentialHelper | None:
     """Return the login for an image, the credential helper that has it, or None."""
     spellings = _spellings(registry)
-    helpers = file.cred_helpers
-    auths = file.auths
+    helpers = file.cred_helpers or {}
+    auths = file.auths or {}
     for server in spellings:
-        if name := (helpers or {}).get(server):
+        if name := helpers.get(server):
             return CredentialHelper(name, spellings)
     for key in access.credential_lookup_prefixes(f"{registry}/{repository}"):
-        if login := _access((auths or {}).get(key)):
+        if login := _access(auths.get(key)):
             return login
-    for key, entry in (auths or {}).items():
+    for key, entry in auths.items():
         if _host(key) in spellings and (login := _access(entry)):
             return login
     return CredentialHelper(file.creds_store, spellings) if file.creds_store else None

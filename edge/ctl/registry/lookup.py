@@ -12,6 +12,8 @@ import tarfile
 from collections.abc import Callable, Collection, Iterable
 from typing import IO, TypeVar
 
+from msgspec import Struct
+
 from edge.ctl.output.interface import Notify
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DIGEST_PATTERN, OciDescriptor, OciManifest
@@ -184,13 +186,12 @@ class _UnusableImageError(EdgeError):
     """An image cannot be run; the message is the reason."""
 
 
-class _Repository:
+class _Repository(Struct, frozen=True):
     """Queries about the images in one repository."""
 
-    def __init__(self, client: RegistryClient, repository: str, cache: ManifestCache) -> None:
-        self.repository = repository
-        self._client = client
-        self._cache = cache
+    _client: RegistryClient
+    repository: str
+    _cache: ManifestCache
 
     def root_manifest(self, reference: Reference) -> bytes:
         """Return the manifest or index for a reference's digest or current tag."""

@@ -101,7 +101,9 @@ class ReleaseImages:
 
         Both are part of what the operator signed, which a release must not change.
         """
-        for workload in (each for each in revision.workloads if each.name in new):
+        for workload in revision.workloads:
+            if workload.name not in new:
+                continue
             image = new[workload.name]
             image_id = images.first_image_id(image)
             try:

@@ -93,6 +93,8 @@ def _read_progress(fleet: Fleet, node: str, request: RebootRequest) -> Iterator[
             while (chunk := stream.take(SILENCE_TIMEOUT)) is not None:
                 *lines, rest = (rest + chunk).split(b"\n")
                 yield from (msgspec.json.decode(line, type=RebootProgress) for line in lines)
-        except (TimeoutError, CommandExit) as error:
-            if isinstance(error, CommandExit) and not stream.was_cancelled:
+        except TimeoutError:
+            return
+        except CommandExit:
+            if not stream.was_cancelled:
                 raise
