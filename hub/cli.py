@@ -38,8 +38,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     os.umask(PRIVATE_UMASK)
     try:
         _check_unknown_variables(options)
-        flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
-        code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
+        code = COMMANDS[options.verb](options, _load_settings(options))
     except* EdgeError as errors:
         for error in _flatten(errors):
             print(f"edge-hub: {error}", file=sys.stderr)
@@ -47,6 +46,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     except* KeyboardInterrupt:
         code = EXIT_FAILURE
     sys.exit(code)
+
+
+def _load_settings(options: argparse.Namespace) -> Settings:
+    return settings.load(os.environ, {name: getattr(options, name, None) for name in SETTING_FLAGS})
 
 
 def _check_unknown_variables(options: argparse.Namespace) -> None:
@@ -117,8 +120,7 @@ def _install(options: argparse.Namespace, config: Settings) -> int:
     from hub import install
 
     install.install(_install_setup(options, config))
-    flags = {name: getattr(options, name) for name in SETTING_FLAGS}
-    reloaded = settings.load(os.environ, flags)  # includes a new hub's settings
+    reloaded = _load_settings(options)  # includes a new hub's settings
     return 0 if options.dry_run else _status(options, reloaded)
 
 

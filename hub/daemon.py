@@ -205,7 +205,8 @@ async def _serve(
         log(f"serving {settings.url} from {settings.state}")
         if not writer.state.is_trusted_by_fleet:
             fingerprint = identity.server_cert_fingerprint(writer.identity)
-            fingerprint += f":{writer.one_time_setup_code}" if writer.one_time_setup_code else ""
+            if writer.one_time_setup_code:
+                fingerprint += f":{writer.one_time_setup_code}"
             url = shlex.quote(settings.url)
             log(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
         link = HubMqttClient(writer=writer, settings=settings, rng=SystemRandom(), log=log)

@@ -47,7 +47,8 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
         usage = self.tracker.cpu_utilisation(now)
         maximum = slot_kinds.max_replicas(self.workload)
         text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
-        text += "" if usage is None else f", {usage * PERCENT:.0f} %"
+        if usage is not None:
+            text += f", {usage * PERCENT:.0f} %"
         return f"{text}; {self.obstacle}" if self.obstacle else text
 
 

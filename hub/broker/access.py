@@ -17,7 +17,7 @@ from msgspec import Struct, field
 
 from edge import files, tls
 from edge.errors import TrustError, Unreachable
-from edge.mqtt.dial import CertificateCheck
+from edge.mqtt.connection import MqttSettings
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.broker import mosquitto
@@ -40,15 +40,6 @@ The repeat is needed because reloading the broker's revocation list does not clo
 was opened just before.
 """
 CRL_FILE = "crl.pem"
-
-
-class BrokerEndpoint(Struct, frozen=True, kw_only=True):
-    """The MQTT broker's address and certificate check, plus its process if it is built in."""
-
-    host: str
-    port: int
-    verify: CertificateCheck
-    mosquitto: Mosquitto | None = None
 
 
 def broker_credentials(writer: StateWriter, state: HubState, now: float) -> BrokerCredentials:
@@ -81,7 +72,9 @@ class AccessController(Struct, kw_only=True):
     """Keeps the broker's CRL current and evicts revoked clients."""
 
     writer: StateWriter
-    endpoint: BrokerEndpoint
+    settings: MqttSettings
+    """The hub's own connection settings, with the broker's address and certificate check."""
+    builtin: Mosquitto | None
     folder: Path
     evicted: set[str] = field(default_factory=set)
     evicted_serials: set[int] = field(default_factory=set)
@@ -95,7 +88,7 @@ class AccessController(Struct, kw_only=True):
         """Update the broker's CRL and ACL periodically, and when a client is added or revoked."""
         due = self.writer.queue.access_due
         due.set()
-        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else REVOKED_CLIENT_EVICT_INTERVAL
+        interval = CRL_RENEW_INTERVAL if self.builtin else REVOKED_CLIENT_EVICT_INTERVAL
         while True:
             await wait_for_event(due, interval)
             due.clear()
@@ -127,8 +120,8 @@ class AccessController(Struct, kw_only=True):
             await wait_for_event(self.writer.queue.fleet_published, REVOCATION_NOTICE_TIMEOUT)
         if credentials is not None:
             files.write(self.folder / CRL_FILE, credentials.crl)
-            if self.endpoint.mosquitto is not None:
-                await self.endpoint.mosquitto.reload(credentials)
+            if self.builtin is not None:
+                await self.builtin.reload(credentials)
             self.applied_key = key
         results = await asyncio.gather(*(self._evict(name, now) for name in to_evict))
         failed = {n for n, done in zip(to_evict, results, strict=True) if not done}
@@ -146,7 +139,7 @@ class AccessController(Struct, kw_only=True):
             serials = {each.serial for each in revoked if each.subject == subject}
             name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
             is_new = not serials <= self.evicted_serials
-            may_be_back = self.endpoint.mosquitto is None and name not in valid
+            may_be_back = self.builtin is None and name not in valid
             if not (is_new or may_be_back):
                 continue
             if not await self._disconnect(subject, now):
@@ -170,10 +163,14 @@ class AccessController(Struct, kw_only=True):
         hub_keys = self.writer.identity
         login = authority.issue_disconnect_certificate(hub_keys.ca, name, now)
         context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
-        endpoint = self.endpoint
+        broker = self.settings
         try:
             await mosquitto.disconnect_client(
-                endpoint.host, endpoint.port, name, tls=context, check_certificate=endpoint.verify
+                broker.host,
+                broker.port,
+                name,
+                tls=context,
+                check_certificate=broker.check_certificate,
             )
         except (Unreachable, TrustError) as error:
             self.writer.backlog.counters["eviction: failed"] += 1

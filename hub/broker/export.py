@@ -15,13 +15,12 @@ from msgspec import Struct
 from edge import files
 from edge.errors import ConfigError
 from edge.names import FleetName
-from edge.tls import Validity
 from hub.broker import access, mosquitto_config
 from hub.broker.mosquitto_config import ACL_FILE, CONFIG_FILE, BrokerSettings
 from hub.broker.products import ejabberd, emqx, hivemq, vernemq
 from hub.broker.products.grants import ExternalBroker
-from hub.keys import authority
-from hub.keys.identity import SERVER_CERT_LIFETIME, HubIdentity
+from hub.keys import authority, identity
+from hub.keys.identity import HubIdentity
 from hub.store import database_thread, state
 from hub.store.database import Database
 
@@ -76,7 +75,6 @@ def build_broker_config_files(
         problem = "cannot write the broker's ACL: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first with `edgectl hub adopt`")
     key = authority.generate_key()
-    validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     serials = hub_state.revoked_serials(now)
     target = ExternalBroker(
         fleet=FleetName(hub_state.ledger.fleet),
@@ -84,7 +82,7 @@ def build_broker_config_files(
         port=request.port,
         viewers=access.valid_dashboard_clients(hub_state, now),
     )
-    certificate = authority.issue_server_certificate(hub_keys.ca, request.hosts, key, validity)
+    certificate = identity.issue_server_certificate(hub_keys.ca, request.hosts, key, now)
     return {
         mosquitto_config.CA_FILE: hub_keys.ca_pem,
         mosquitto_config.KEY_FILE: key,

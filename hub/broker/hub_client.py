@@ -19,7 +19,7 @@ from edge.mqtt.events import Connected, Disconnected, MqttEvent, MqttMessage, Pu
 from edge.names import HUB_IDENTITY, FleetName, NodeName
 from edge.remote import frames
 from hub.broker import access, mosquitto, mosquitto_config
-from hub.broker.access import AccessController, BrokerEndpoint
+from hub.broker.access import AccessController
 from hub.broker.checks.runner import CheckRunner
 from hub.broker.mosquitto import Mosquitto
 from hub.broker.publisher import Publisher
@@ -88,12 +88,9 @@ class HubMqttClient:
         await self.writer.adopted.wait()
         builtin = await self._builtin_broker()
         settings = self._connection_settings()
-        verify = self._verify_certificate
-        host = settings.host
-        port = settings.port
-        folder = self.settings.state
-        endpoint = BrokerEndpoint(host=host, port=port, verify=verify, mosquitto=builtin)
-        evictor = AccessController(writer=self.writer, endpoint=endpoint, folder=folder)
+        evictor = AccessController(
+            writer=self.writer, settings=settings, builtin=builtin, folder=self.settings.state
+        )
         if builtin is not None:  # a freshly started broker has no old connections
             evictor.evicted.update(enrolment.revoked_device_names(self.writer.state.ledger))
             revoked = self.writer.state.revoked_read_only_certs(self.writer.clock())
@@ -106,11 +103,12 @@ class HubMqttClient:
                 publisher = Publisher(self.writer, broker, is_builtin=builtin is not None)
                 checks = CheckRunner(self.writer, broker, settings)
                 tasks.create_task(checks.run())
-                calls = self._forward_calls(broker)
-                retries = publisher.republish_to_silent_devices()
-                senders = retries, self._beacon_loop(), self._wake_devices(broker), calls
-                for loop in (evictor.run(), publisher.run(), *senders):
-                    tasks.create_task(loop)
+                tasks.create_task(evictor.run())
+                tasks.create_task(publisher.run())
+                tasks.create_task(publisher.republish_to_silent_devices())
+                tasks.create_task(self._beacon_loop())
+                tasks.create_task(self._wake_devices(broker))
+                tasks.create_task(self._forward_calls(broker))
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
                 async for event in broker:

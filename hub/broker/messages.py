@@ -117,13 +117,11 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
         return tuple(RetainedMessage(topic=topic, rank=PUBLISH_ORDER_FIRST) for topic in cleared)
-    report = status.report
-    held = reported_documents(report)
-    assigned = {place.deployment for place in assignment.replicas} if assignment else ()
-    streams = _needed_streams(status.device, sorted(assigned), report)
+    held = reported_documents(status.report)
+    assigned = {place.deployment for place in assignment.replicas} if assignment else set()
     owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
     deleted = (owner for owner in owners if _is_deleted(cache, owner))
-    streams = dict.fromkeys((*streams, *deleted))
+    streams = dict.fromkeys((*_needed_streams(status, assigned, held), *deleted))
     documents = prepend_rollback_revisions(cache, _cached_documents(cache, streams))
     supported = status.filter_readable(documents)
     missing = missing_documents([*supported, *evidence.documents], held)
@@ -136,7 +134,7 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
         surplus=evidence.surplus.union(each.digest for each in held.values()),
         rank=PUBLISH_ORDER_DESIRED,
     )
-    return _secrets(fleet, cache, status, set(assigned), withheld), desired
+    return _secrets(fleet, cache, status, assigned, withheld), desired
 
 
 def messages_until_report(
@@ -196,19 +194,16 @@ def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
     return tuple(build(fleet, name) for build in (*to_device, topics.report, topics.status))
 
 
-def _needed_streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
+def _needed_streams(status: DeviceStatus, assigned: set[str], held: Iterable[str]) -> list[str]:
     """Return the names of the signed documents that a device may need, most important first."""
-    held = [each.stream for each in report.held] if report else []
-    running = [each.deployment for each in report.replicas] if report else []
-    streams = [
-        *kinds.streams_for("device", device),
+    return [
+        *kinds.streams_for("device", status.device),
         *kinds.streams_for("fleet"),
-        *(f"{DEPLOYMENT_PREFIX}{name}" for name in assigned),
-        *sorted({f"{DEPLOYMENT_PREFIX}{name}" for name in running}),
+        *(f"{DEPLOYMENT_PREFIX}{name}" for name in sorted(assigned)),
+        *sorted({f"{DEPLOYMENT_PREFIX}{each.deployment}" for each in status.replicas}),
         *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),
-        *(["upgrade"] if report and can_read_upgrades(report) else []),
+        *(["upgrade"] if status.report and can_read_upgrades(status.report) else []),
     ]
-    return dict.fromkeys(streams)
 
 
 def _secrets(

@@ -27,6 +27,7 @@ from msgspec.structs import replace
 
 from edge import files, text_utils
 from edge.errors import ConfigError, StoreError, Unreachable
+from edge.files import PRIVATE_FOLDER_MODE, PRIVATE_MODE
 from edge.mqtt import connection, dial
 from edge.mqtt.connection import MqttConnection
 from edge.mqtt.dial import CertificateCheck, DialTarget
@@ -54,10 +55,8 @@ RELOAD_TIMEOUT = 2.0
 CLIENT_DISCONNECT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
 SPARE_FILE_DESCRIPTORS = 200  # open files in addition to the connections
 MAX_FILE_BYTES = 16 * MIB  # a revocation list of 400,000 certificates
-PRIVATE_FILE_MODE = 0o600
 GROUP_FILE_MODE = 0o640
 GROUP_FOLDER_MODE = 0o750
-PRIVATE_FOLDER_MODE = 0o700
 
 
 class SupervisorConfig(Struct, frozen=True, kw_only=True):
@@ -132,7 +131,8 @@ class Mosquitto:
             while True:
                 started = loop.time()
                 await self._run_once()
-                delay = RESTART_DELAY_MIN if loop.time() - started > BACKOFF_RESET_AFTER else delay
+                if loop.time() - started > BACKOFF_RESET_AFTER:
+                    delay = RESTART_DELAY_MIN
                 self._log_line(f"mosquitto exited; restarting in {delay:g} s")
                 await asyncio.sleep(delay)
                 delay = min(delay * 2, RESTART_DELAY_MAX)
@@ -227,9 +227,8 @@ class Mosquitto:
     def _write_files(self) -> None:
         """Write the broker's changed files, and make them readable by its account."""
         credentials = self._credentials
-        config = self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
-        config = replace(config, keeps_root=keeps_root, is_builtin=True)
+        config = replace(self._settings.config, keeps_root=keeps_root, is_builtin=True)
         config_text = mosquitto_config.render_config(config)
         rules = mosquitto_config.render_acl(self._settings.fleet, credentials.viewers)
         try:
@@ -258,7 +257,7 @@ class Mosquitto:
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=MAX_FILE_BYTES) != content:
-            files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE)
+            files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_MODE)
         child_process.chown_to_account(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:

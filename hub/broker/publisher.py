@@ -85,9 +85,8 @@ class Publisher:
             await asyncio.sleep(RETRY_CHECK_INTERVAL)
             state = self._writer.state
             now = self._writer.clock()
-            names = state.ledger.names
             liveness = state.device_liveness_data
-            for node in self._replies.overdue_devices(names, liveness, now):
+            for node in self._replies.overdue_devices(state.ledger.names, liveness, now):
                 self._writer.queue.queue_reconnected_device(node)
 
     async def publish_queued_topics(self) -> None:
@@ -138,9 +137,10 @@ class Publisher:
 
     def _for_home_assistant(self, state: HubState, due: PublishBatch) -> Iterator[RetainedMessage]:
         """Yield the Home Assistant messages for the queued devices."""
-        nodes = due.nodes if home_assistant.was_ever_enabled(state.ledger) else ()
         ledger = state.ledger
-        for name in nodes:
+        if not home_assistant.was_ever_enabled(ledger):
+            return
+        for name in due.nodes:
             now = self._writer.clock()
             metrics = self._writer.history.latest(name)
             if node := devices.device_status(ledger, state.device_liveness_data, name, now):
@@ -207,22 +207,23 @@ def desired_retained_messages(
     sources = state.rollout_health_sources
     for node in due.nodes:
         status = devices.device_status(state.ledger, state.device_liveness_data, node, now)
-        if status is None and state.recovery.unknown_devices.was_sent_document_request(node):
-            streams = state.recovery.unknown_devices.requested_document_names(node)
-            desired.append(_recovery_request(fleet, NodeName(node), streams))
-        assignment = state.assignments.get(status.device) if status else None
-        if status and not status.is_revoked and assignment and assignment.ahead:
+        if status is None:
+            if state.recovery.unknown_devices.was_sent_document_request(node):
+                streams = state.recovery.unknown_devices.requested_document_names(node)
+                desired.append(_recovery_request(fleet, NodeName(node), streams))
+            continue
+        assignment = state.assignments.get(status.device)
+        if not status.is_revoked and assignment and assignment.ahead:
             request = _device_recovery_request(state, status)
             desired += messages.messages_until_report(fleet, status.name, request)
             continue
-        if status is not None:
-            proof = state.upgrade_proofs.get(state.upgrade_plan.witnesses.get(node, ""))
-            health = health_reports.health_reports_for_device(sources, status, assignment, proof)
-            withheld = secret_rotation.withheld_secrets(state.ledger, state.rotations, status)
-            desired += messages.messages_for_device(
-                fleet, state.cache, status, assignment, health, withheld=withheld
-            )
-        if status is not None and not status.is_revoked:
+        proof = state.upgrade_proofs.get(state.upgrade_plan.witnesses.get(node, ""))
+        health = health_reports.health_reports_for_device(sources, status, assignment, proof)
+        withheld = secret_rotation.withheld_secrets(state.ledger, state.rotations, status)
+        desired += messages.messages_for_device(
+            fleet, state.cache, status, assignment, health, withheld=withheld
+        )
+        if not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.failover_plan_message(source, status, plan))
             desired.append(_device_recovery_request(state, status))

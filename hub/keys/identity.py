@@ -86,7 +86,7 @@ def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
         (CA_CERT_FILE, ca_pem),
         (SERVER_KEY_FILE, server_key),
         (SERVER_HOSTS_FILE, "\n".join(hosts).encode()),
-        (SERVER_CERT_FILE, _issue_server(ca, hosts, server_key, now)),
+        (SERVER_CERT_FILE, issue_server_certificate(ca, hosts, server_key, now)),
     ):
         files.write(folder / name, content)
 
@@ -163,7 +163,7 @@ def renew_server_certificate(
     if set(hosts) <= set(current) and now < due_at:
         return identity
     all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:CERTIFICATE_HOSTS_MAX]
-    pem = _issue_server(identity.ca, all_hosts, identity.server_key, now)
+    pem = issue_server_certificate(identity.ca, all_hosts, identity.server_key, now)
     files.write(identity.folder / SERVER_CERT_FILE, pem)
     files.write(path, "\n".join(all_hosts).encode())
     return load(identity.folder)
@@ -221,7 +221,10 @@ def _client_validity(now: float, lifetime: float) -> Validity:
     return Validity(not_before=now - CERT_BACKDATING_SECONDS, not_after=now + lifetime)
 
 
-def _issue_server(ca: CertificateAuthority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
+def issue_server_certificate(
+    ca: CertificateAuthority, hosts: Sequence[str], key: bytes, now: float
+) -> bytes:
+    """Issue the certificate of the hub or of an external broker."""
     # Devices boot in 1970 and check against a minimum time that may be years old.
     validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     return authority.issue_server_certificate(ca, hosts, key, validity)

@@ -165,13 +165,10 @@ class LeaderCandidate:
         except ImportError as error:
             self.log(f"cannot copy images from the leader: {error}")
             return nullcontext()
-
-        def find_leader() -> str:
-            leader = roles.find_leader(heartbeat.hubs)
-            return leader.address if leader else ""
-
         replicator = ImageReplicator(self._blobs, address, self.log)
-        return replicator.running(identity.load(self.config.state), self.config.url, find_leader)
+        return replicator.running(
+            identity.load(self.config.state), self.config.url, heartbeat.leader_address
+        )
 
     def _begin_term(self, store: Database, follower: FollowerStateLoader) -> HubState:
         """Start leading: load the rest of the state, and store a new, higher election term."""
@@ -199,9 +196,9 @@ def verify_database_belongs_to_hub(store: Database, config: Settings) -> str:
     """Return the hub's key; raise `StoreError` if the database is another hub's."""
     key = identity.load(config.state).key.public
     meta = store.meta()
-    if restored_keys := meta.get(adoption.META_RESTORED_KEYS):  # they may be installed already
-        is_installed = hubkeys.parse_hub_keys(restored_keys).public == key
-        meta |= {connect.OWNER_META_KEY: key} if is_installed else {}
+    restored_keys = meta.get(adoption.META_RESTORED_KEYS)
+    if restored_keys and hubkeys.parse_hub_keys(restored_keys).public == key:  # already installed
+        meta[connect.OWNER_META_KEY] = key
     connect.check_database_belongs_to_hub(store.engine.name, meta, key)
     return key
 

@@ -15,7 +15,6 @@ from hub.api.connections import forwarding, proxy_protocol
 from hub.api.connections.forwarding import StreamPair
 from hub.fleet import rate_limits
 from hub.fleet.rate_limits import ConnectionLimits, ResourceQuota
-from hub.leader_election import roles
 from hub.leader_election.heartbeat import HubHeartbeat
 
 WAIT_FOR_LEADER_TIMEOUT = 30.0
@@ -47,9 +46,8 @@ class LeaderProxy:
         """Close forwarded connections whenever the leader changes, until cancelled."""
         while True:
             await self._heartbeat.wait_for_next_heartbeat()
-            leader = roles.find_leader(self._heartbeat.hubs)
             before = self._leader
-            self._leader = leader.address if leader else ""
+            self._leader = self._heartbeat.leader_address()
             if before != self._leader:
                 for stream in tuple(self._open):
                     stream.transport.abort()

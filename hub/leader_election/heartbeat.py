@@ -35,6 +35,11 @@ class HubHeartbeat:
         self._next = asyncio.Event()
         self._loop_alive_at = time.monotonic()
 
+    def leader_address(self) -> str:
+        """Return the leader's API address as of the last heartbeat, or "" if there is none."""
+        leader = roles.find_leader(self.hubs)
+        return leader.address if leader else ""
+
     async def wait_for_next_heartbeat(self) -> None:
         """Wait until the database answers the next heartbeat."""
         await self._next.wait()

@@ -1,13 +1,12 @@
 """Runs the UDP relay process and sends it the ports that the site gateways use."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
 import msgspec
 
 from edge import workers
-from edge.documents import Plan
 from edge.events.details import EventFields
 from edge.trust import Ledger
 from edge.workers import Worker
@@ -18,10 +17,10 @@ RESTART_DELAY = 5.0
 """Seconds before the relay is restarted after it exits."""
 
 
-def gateway_keys_by_port(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
+def gateway_keys_by_port(ledger: Ledger) -> dict[int, tuple[str, str]]:
     """Return the WireGuard public keys of the two site gateways on each relay port."""
     ports = {}
-    for plan in plans:
+    for plan in ledger.plans.values():
         for gateway in plan.doors:
             ends = [ledger.members.get(each) for each in sorted((gateway.by, gateway.device))]
             keys = [each.member.keys.wireguard for each in ends if each]
@@ -34,7 +33,7 @@ async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
     """Run the UDP relay once a site has a gateway, and keep its ports up to date."""
     while True:
         latest = writer.changes.next_change_event()
-        if not _current_ports(writer):
+        if not gateway_keys_by_port(writer.state.ledger):
             await latest.wait()
             continue
         try:
@@ -64,7 +63,7 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
     before: Mapping[int, tuple[str, str]] = {}
     while True:
         latest = writer.changes.next_change_event()
-        ports = _current_ports(writer)
+        ports = gateway_keys_by_port(writer.state.ledger)
         if ports != before:
             stdin.write(msgspec.json.encode(ports) + b"\n")
             with suppress(ConnectionError):  # it just exited, which the caller notices
@@ -92,8 +91,3 @@ def tunnel_state_events(
             if site < gateway.site and gateway.port in before ^ now:
                 change = "up" if gateway.port in now else "down"
                 yield (f"relay link to site {gateway.site} is {change}", EventFields(site=site))
-
-
-def _current_ports(writer: StateWriter) -> dict[int, tuple[str, str]]:
-    ledger = writer.state.ledger
-    return gateway_keys_by_port(ledger, ledger.plans.values())

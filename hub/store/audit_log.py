@@ -32,7 +32,9 @@ PAGE_BYTES = MIB
 def add_documents(connection: Connection, rows: Iterable[DocumentRow]) -> None:
     """Log the documents that neither a hub nor a device signed, unless they are logged already."""
     parsed: dict[str, tuple[DocumentRow, envelope.Envelope, Document]] = {}
-    for row in (each for each in rows if each.kind not in MACHINE_KINDS):
+    for row in rows:
+        if row.kind in MACHINE_KINDS:
+            continue
         try:
             sealed = envelope.decode(row.envelope)
             document = documents.parse(sealed.payload_type, sealed.body)
@@ -129,7 +131,7 @@ def _read_page(
     last = total = 0
     for row_id, size in connection.execute(sizes.limit(PAGE_ROWS)).all():
         last = row_id
-        total = total + size
+        total += size
         if total > PAGE_BYTES:
             break
     return [dict(row) for row in connection.execute(query.where(table.c.id <= last)).mappings()]

@@ -7,7 +7,7 @@ that has started is finished even if its caller is cancelled.
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Self, TypeVar
+from typing import Self, TypeVar, TypeVarTuple
 
 from edge.api.audit import AuditItem
 from edge.api.hub import Event
@@ -18,6 +18,7 @@ from hub.store.records import WriteBatch
 from hub.store.state import DatabaseSnapshot
 
 ResultT = TypeVar("ResultT")
+ArgsT = TypeVarTuple("ArgsT")
 
 
 class DatabaseThread:
@@ -41,7 +42,7 @@ class DatabaseThread:
         if not batch:
             return
         try:
-            await self._run(lambda: self._store.commit(batch))
+            await self._run(self._store.commit, batch)
         except StoreError as error:
             self.write_error = str(error)
             raise
@@ -49,7 +50,7 @@ class DatabaseThread:
 
     async def read(self) -> DatabaseSnapshot:
         """Return the database content from which the hub's state is built."""
-        return await self._run(lambda: read_snapshot(self._store))
+        return await self._run(read_snapshot, self._store)
 
     async def meta(self) -> dict[str, str]:
         """Return all entries of the hub's key-value metadata table."""
@@ -59,24 +60,24 @@ class DatabaseThread:
         self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER
     ) -> tuple[Event, ...]:
         """Return the events after the ID ``after``, or the latest if it is None; oldest first."""
-        return await self._run(lambda: self._store.events(after, limit, sought))
+        return await self._run(self._store.events, after, limit, sought)
 
     async def read_audit_log(self, after: int, deployment: str = "") -> tuple[AuditItem, ...]:
-        return await self._run(lambda: self._store.read_audit_log(after, deployment))
+        return await self._run(self._store.read_audit_log, after, deployment)
 
     async def backfill_audit_log(self) -> None:
         await self._run(self._store.backfill_audit_log)
 
     async def age_audit_log(self, days: float) -> None:
-        await self._run(lambda: self._store.age_audit_log(days))
+        await self._run(self._store.age_audit_log, days)
 
     async def delete_expired_certificates(self, before: float) -> None:
         """Delete the certificates that expired before a time."""
-        await self._run(lambda: self._store.delete_expired_certificates(before))
+        await self._run(self._store.delete_expired_certificates, before)
 
-    async def _run(self, call: Callable[[], ResultT]) -> ResultT:
+    async def _run(self, call: Callable[[*ArgsT], ResultT], *args: *ArgsT) -> ResultT:
         loop = asyncio.get_running_loop()
-        return await asyncio.shield(loop.run_in_executor(self._thread, call))
+        return await asyncio.shield(loop.run_in_executor(self._thread, call, *args))
 
 
 def read_snapshot(store: Database) -> DatabaseSnapshot:

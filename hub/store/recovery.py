@@ -123,12 +123,13 @@ class LostDocumentTracker(Struct, kw_only=True):
         """Close the requests that a device has answered, and remember any rejected documents."""
         for stream, number in versions.items():
             request = self.requests.get(stream)
+            if request is None or device not in request.devices:
+                continue
             cached = cache.get(stream)
             # A hub document with a higher term but a lower number has replaced it.
             is_replaced = cached and len(cached.counter) > 1 and number == cached.counter[-1]
-            is_match = request and (is_replaced or number >= request.held.version)
-            is_asked = request and is_match and device in request.devices
-            if request and is_asked and self._is_lost(cache, request.held):
+            is_match = is_replaced or number >= request.held.version
+            if is_match and self._is_lost(cache, request.held):
                 self.refused[stream] = request.held
         self._drop_fulfilled(cache)
 

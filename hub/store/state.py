@@ -395,8 +395,5 @@ def _replay_report(state: HubState, row: DeviceReportRow) -> None:
     if isinstance(verdict, Accepted) and isinstance(verdict.document, Report):
         state.instances[row.device] = row.instances
         state.add_document(verdict)
-        state.add_device_report(verdict.document, row.at, _facts(row.facts))
-
-
-def _facts(content: bytes) -> model.Facts | None:
-    return decoding.try_decode(content or b"", model.Facts)  # a later report repairs them
+        facts = decoding.try_decode(row.facts or b"", model.Facts)  # a later report repairs them
+        state.add_device_report(verdict.document, row.at, facts)

@@ -72,10 +72,12 @@ async def connect_probe(
         return True
 
     route = DialTarget(*(settings.through or (settings.host, settings.port)))
-    tls = settings.tls
-    verify = settings.check_certificate
     stream = await dial.open_socket(
-        settings.host, route, tls=tls, check_certificate=verify, within=RECEIVE_TIMEOUT
+        settings.host,
+        route,
+        tls=settings.tls,
+        check_certificate=settings.check_certificate,
+        within=RECEIVE_TIMEOUT,
     )
     connection = MqttConnection(settings, stream, receive)
     try:
