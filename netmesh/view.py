@@ -65,6 +65,11 @@ class Peer(Struct, frozen=True, kw_only=True):
     heartbeat: bytes = b""
     """The peer's newest signed heartbeat, to be forwarded to the hub; b"" if there is none."""
 
+    @property
+    def is_reachable(self) -> bool:
+        """Return whether the peer is alive, or only suspected to be down."""
+        return self.state in {"alive", "suspect"}
+
 
 class MeshView(Struct, frozen=True, kw_only=True):
     """A snapshot of the site's membership; ``peers`` are all devices except this one."""

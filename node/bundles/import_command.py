@@ -67,7 +67,7 @@ def import_bundle(options: ImportOptions, settings: Settings) -> int:
     if "bundle" not in status.read(settings.run):
         advice = "run `systemctl restart edge-node`"
         raise ConfigError(f"cannot import: the running daemon is of an older release; {advice}")
-    device = open_device_state(settings, None, os.urandom, time.time)
+    device = _load_device(settings)
     ledger = device.ledger
     bundle = reader.find_bundle(options.folder.resolve(), ledger.fleet, ledger.site_of(ledger.me))
     if bundle.unfinished:
@@ -101,6 +101,10 @@ def exit_code(states: Mapping[str, str]) -> int:
     if any(each in {"failed", "refused"} for each in states.values()):
         return ROLLOUT_FAILED
     return 0 if set(states.values()) == {"updated"} else TIMED_OUT
+
+
+def _load_device(settings: Settings) -> Device:
+    return open_device_state(settings, None, os.urandom, time.time)
 
 
 def _wait_for_daemon(settings: Settings) -> None:
@@ -153,7 +157,8 @@ def _follow(
             states = current.get("devices", states)
             collected = [e for each in states if (e := _verified_report(each, device, settings))]
             for each in _recently_restarted(collected, restarts, now):
-                states |= {each: "updating"} if states[each] == "updated" else {}
+                if states[each] == "updated":
+                    states[each] = "updating"
             if "failed" in states.values() and not revisions:
                 revisions = _bundled_revisions(settings)
             for each in current.get("devices", ()):
@@ -163,7 +168,8 @@ def _follow(
                     printed[each] = line
                     _log(line)
             pending = set(states.values()) - progress.FINAL_STATES
-            active_at = now if pending - {"offline"} else active_at
+            if pending - {"offline"}:
+                active_at = now
             grace = OFFLINE_GRACE if pending else SETTLE_TIME
             if pending and record.drive and not Path(record.drive, layout.INDEX_FILE).exists():
                 advice = "plug it in and import again; the running revisions keep running"
@@ -184,7 +190,7 @@ def _recently_restarted(
 
 def _bundled_revisions(settings: Settings) -> dict[str, int]:
     """Return the newest revision that the bundle assigns, for the deployments known here."""
-    ledger = open_device_state(settings, None, os.urandom, time.time).ledger
+    ledger = _load_device(settings).ledger
     assigned = [(e.version, e.slot) for e in ledger.plan_slots]
     assigned += [(e.version, e.slot) for e in ledger.assigned_replicas]
     return {deployment_of(slot): version for version, slot in sorted(assigned)}
@@ -247,7 +253,7 @@ def _write_reports(bundle: OfflineBundle, record: ImportRecord, settings: Settin
     except EdgeError:
         _log("warning: the drive was removed, so it has no reports; import again to write them")
         return 0
-    trust = open_device_state(settings, None, os.urandom, time.time).ledger.trust
+    trust = _load_device(settings).ledger.trust
     hub_keys = [each.key for each in trust.hubs] if trust else []
     collected = {e: data for e in record.devices if (data := _read_report(e, settings))}
     for device, data in collected.items():

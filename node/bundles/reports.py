@@ -84,5 +84,5 @@ class SiteReports(Struct):
         return self._saved.get(device) == digest
 
     def _keep(self, report: Report, data: bytes) -> None:
-        digests = messages.digest(data), progress.results_digest(report)
-        self.newest[report.device] = SignedReport(report, data, *digests)
+        results = progress.results_digest(report)
+        self.newest[report.device] = SignedReport(report, data, messages.digest(data), results)

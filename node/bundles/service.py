@@ -305,7 +305,7 @@ class BundleService(OptionalService):
 
     def _neighbours(self) -> list[str]:
         peers = self._context.mesh.view.peers.values()
-        return [each.device for each in peers if each.state in {"alive", "suspect"}]
+        return [each.device for each in peers if each.is_reachable]
 
     def _offer_of(self, device: str) -> Offer | None:
         return messages.decode(self._gossip(device, OFFER_KEY), Offer)

@@ -137,8 +137,7 @@ class Staging(Struct, frozen=True):
 def _copy_file(bundle: OfflineBundle, entry: IndexEntry, target: Path | None) -> None:
     """Verify a file of a bundle while copying it; without a ``target``, only verify it."""
     with (target or Path(os.devnull)).open("wb") as file:
-        for chunk in reader.read_chunks(bundle.folder, entry):
-            file.write(chunk)
+        file.writelines(reader.read_chunks(bundle.folder, entry))
         if target is not None:
             file.flush()
             os.fsync(file.fileno())

@@ -368,7 +368,7 @@ def is_replica_claimed_by_peer(
     return any(
         each.is_running_or_starting
         and each.device != besides
-        and peers[each.device].state in {"alive", "suspect"}
+        and peers[each.device].is_reachable
         and not is_drained(snapshot, each.device)
         for each in claimed.get(slot, ())
     )

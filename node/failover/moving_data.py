@@ -48,7 +48,7 @@ class MovingData(Struct, kw_only=True):
         holders = {
             device
             for device, peer in inputs.view.peers.items()
-            if peer.state in {"alive", "suspect"} and inputs.view.gossip.get(device, {}).get(key)
+            if peer.is_reachable and inputs.view.gossip.get(device, {}).get(key)
         }
         if slot in self._announced:
             holders.add(self.me)

@@ -49,7 +49,6 @@ MAX_REPLICA_ENDPOINTS = 8
 DEVICE_IP_OCTET = b"\1"
 """The last octet of a device's own overlay address, which is never given to a container."""
 PROBED_TUNNELS_MAX = 3
-ONLINE_MEMBER_STATES = frozenset({"alive", "suspect"})
 
 
 class TunnelPeer(Struct, frozen=True, kw_only=True):
@@ -218,7 +217,7 @@ def remote_replicas(
                 continue
             owns = owner(slot) == device
             replica = _decode_replica(numbers[device], slot, body, owns)
-            if replica and peer.state in ONLINE_MEMBER_STATES:
+            if replica and peer.is_reachable:
                 replicas.append(replica)
             elif replica and owns and view.at - peer.since < OFFLINE_GRACE_PERIOD:
                 is_recent = peer.state != "leaving" and view.at - peer.since < LAST_RESORT_PERIOD
@@ -251,7 +250,7 @@ def has_heard_from_all(view: MeshView, uptime: float) -> bool:
 
 def _is_online(view: MeshView, device: str) -> bool:
     peer = view.peers.get(device)
-    return peer is not None and peer.state in ONLINE_MEMBER_STATES
+    return peer is not None and peer.is_reachable
 
 
 def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:

@@ -76,6 +76,11 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
     """When the replica's reported state or health last changed (Unix time)."""
 
     @property
+    def has_run(self) -> bool:
+        """Return whether the container was started or seen running."""
+        return bool(self.process_key or self.is_started)
+
+    @property
     def consecutive_failures(self) -> int:
         """Return the exits and failed starts since the last stable run.
 
@@ -114,8 +119,11 @@ def update_restart_record(
         return record
     if container.is_running:
         return _observe_running(record, container, now, unhealthy)
-    has_run = bool(record.process_key or record.is_started)
-    if has_run and container.state == "running" and container.process_key != record.process_key:
+    if (
+        record.has_run
+        and container.state == "running"
+        and container.process_key != record.process_key
+    ):
         # A new process has already exited, so Podman's state is not stale. On a slow device, every
         # observation of a crash loop can look like this.
         record = _observe_running(record, container, now, "")
@@ -157,9 +165,14 @@ def record_failure(
     record: RestartRecord, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartRecord:
     """Return the restart history, updated with a failed container action such as a start."""
-    record = replace(record, failed_actions=record.failed_actions + 1, retry_after=retry_after)
     return replace(
-        record, failures=record.failures + 1, failed_at=now, problem=problem, exit_code=None
+        record,
+        failures=record.failures + 1,
+        failed_actions=record.failed_actions + 1,
+        failed_at=now,
+        problem=problem,
+        exit_code=None,
+        retry_after=retry_after,
     )
 
 
@@ -198,13 +211,13 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
     gone_at = now if record.gone_at is None else record.gone_at
     record = replace(record, gone_at=gone_at)
     if now < gone_at + _grace_period(container):
-        has_run = bool(record.process_key or record.is_started)
-        is_known = has_run and not container.is_running_without_process
+        is_known = record.has_run and not container.is_running_without_process
         return _record_exit(record, container) if is_known else record
     if record.is_started:
         restarts = record.restarts + (1 if record.process_key else 0)
-        record = replace(record, restarts=restarts, process_key=container.process_key)
-        record = replace(record, is_started=False)
+        record = replace(
+            record, restarts=restarts, process_key=container.process_key, is_started=False
+        )
     elif not record.process_key:
         # Never seen running: the device rebooted, or the daemon just started.
         return replace(record, is_counted=True)

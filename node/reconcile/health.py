@@ -117,7 +117,7 @@ def health_sample(
     return HealthSample(
         slot=status.slot,
         version=status.version,
-        has_begun=bool(record.process_key or record.is_started or record.failures),
+        has_begun=record.has_run or record.failures > 0,
         is_healthy=status.healthy,
         is_unhealthy=is_unhealthy,
         failures=max(record.failures, record.restarts),

@@ -19,8 +19,13 @@ from node.runs.job_state import JobState
 def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
     """Return the next container actions and the status of a job; no actions if none are due."""
     idle = _cleanup_actions(inputs) if job.attempt is None else ()
-    step = ReplicaStep(state=job.state, is_healthy=job.is_healthy, reason=job.reason)
-    step = replace(step, actions=idle, wake_at=job.wake_at)
+    step = ReplicaStep(
+        state=job.state,
+        is_healthy=job.is_healthy,
+        reason=job.reason,
+        actions=idle,
+        wake_at=job.wake_at,
+    )
     if job.has_started:
         return replace(step, actions=_stop_actions(inputs, job))
     waiting = None if job.state == "done" else next_step.wait_for_image_or_secrets(inputs)
@@ -78,7 +83,7 @@ def _cleanup_actions(inputs: ReplicaStepInput) -> tuple[Action, ...]:
     actions: list[Action] = []
     for container in inputs.others:
         if container is not last or container.is_running or container.attempt is None:
-            actions += next_step.teardown_actions(container, "replaced", inputs.secret_digests)
+            actions += next_step.teardown_actions([container], "replaced", inputs.secret_digests)
         elif container.name in inputs.secret_digests:
             actions.append(WipeSecrets(container=container.name, reason="its run finished"))
     return tuple(actions)

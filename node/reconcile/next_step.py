@@ -103,6 +103,11 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
         return current if current.state in STARTABLE_STATES and not is_broken else None
 
     @property
+    def needs_image(self) -> bool:
+        """Return whether a container must be created from an image that is not pulled yet."""
+        return self.reusable_container is None and not self.has_image
+
+    @property
     def name(self) -> str:
         """Return the name of the desired container, existing or not."""
         reusable = self.reusable_container
@@ -154,7 +159,9 @@ def plan_replica(inputs: ReplicaStepInput) -> ReplicaStep:
         return _paused(inputs, hold)
     if inputs.current and inputs.current.is_running:
         if inputs.storage_violation:  # at once: the disk may fill up during a backoff
-            gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
+            gone = teardown_actions(
+                [inputs.current], inputs.storage_violation, inputs.secret_digests
+            )
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
         if inputs.current.has_wrong_device and (reason := _describe_missing_devices(inputs)):
             stops = _stops([inputs.current], reason)
@@ -169,10 +176,9 @@ def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:
     if not inputs.image_id:
         reason = f"cannot run on this device: no image was signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
-    needs_image = inputs.reusable_container is None and not inputs.has_image
     if reason := inputs.replica.waits_for or _describe_missing_devices(inputs):
-        return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
-    return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
+        return ReplicaStep(state="waiting", reason=reason, needs_image=inputs.needs_image)
+    return ReplicaStep(state="pulling", needs_image=True) if inputs.needs_image else None
 
 
 def _describe_missing_devices(inputs: ReplicaStepInput) -> str:
@@ -190,7 +196,7 @@ def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
     if hold.code != HOURS_HOLD:
         return ReplicaStep(state="waiting", reason=reason)
-    if inputs.reusable_container is None and not inputs.has_image:
+    if inputs.needs_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)
     return ReplicaStep(state="ready", reason=reason, is_healthy=True)
 
@@ -202,9 +208,14 @@ def describe_old_replica(blue: Replica, step: ReplicaStep) -> str:
     return f"running alongside revision {blue.version}{state}{reason}"
 
 
-def teardown_actions(container: Container, reason: str, digests: Mapping[str, str]) -> Actions:
-    """Return the actions that stop and remove a container and wipe its secrets."""
-    return (*_stops([container], reason), *_removals([container], reason, digests))
+def teardown_actions(
+    containers: Iterable[Container], reason: str, digests: Mapping[str, str]
+) -> Actions:
+    """Return the actions that stop and remove each container in turn and wipe its secrets."""
+    actions: Actions = ()
+    for container in containers:
+        actions += _stops([container], reason) + _removals([container], reason, digests)
+    return actions
 
 
 def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
@@ -214,7 +225,8 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     has_started = _is_healthy(inputs, current)
     is_healthy = has_started and not is_behind
     predecessor = None if is_healthy else inputs.old_serving_container
-    tidy = _cleanup_actions(inputs, predecessor)
+    replaced = (each for each in inputs.others if each is not predecessor)
+    tidy = teardown_actions(replaced, "replaced", inputs.secret_digests)
     signal = inputs.replica.workload.reload
     update = _update_actions(inputs, signal if has_started else "")
     is_unhealthy = inputs.verdict == "unhealthy"
@@ -231,7 +243,8 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     tidy += update
     is_waiting = bool(tidy) and not is_ready
     problem = "" if is_healthy else inputs.record.problem or _describe_predecessor(predecessor)
-    problem = inputs.unhealthy_reason if is_unhealthy else problem
+    if is_unhealthy:
+        problem = inputs.unhealthy_reason
     return ReplicaStep(
         state="running" if is_healthy or is_unhealthy else "starting",
         is_healthy=is_healthy,
@@ -277,13 +290,6 @@ def _describe_predecessor(old: Container | None) -> str:
     return f"revision {old.version} serves until the new one is healthy" if old else ""
 
 
-def _cleanup_actions(inputs: ReplicaStepInput, predecessor: Container | None) -> Actions:
-    """Return the actions that remove old containers."""
-    others = (each for each in inputs.others if each is not predecessor)
-    gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
-    return tuple(action for actions in gone for action in actions)
-
-
 def _update_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
     """Return the actions that update the container's secrets and config files, if they changed."""
     return (*_secret_actions(inputs, signal=signal), *_reload_actions(inputs, signal))
@@ -297,8 +303,7 @@ def _reload_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
         return ()
     if current.files == config_mounts.config_files_digest(workload.files):
         return ()
-    fields = {"container": current.id, "name": current.name, "signal": signal}
-    return (Reload(replica=inputs.replica, **fields),)
+    return (Reload(replica=inputs.replica, container=current.id, name=current.name, signal=signal),)
 
 
 def _restart_actions(current: Container, version: int) -> Actions:
@@ -397,10 +402,9 @@ def _create_actions(
     reason: str,
 ) -> Actions:
     """Return the actions that remove conflicting containers and create the new one."""
-    gone = [teardown_actions(each, reason, inputs.secret_digests) for each in conflicting]
     replaces = (*conflicting, *replaced)
     create = Create(replica=inputs.replica, container=inputs.name, reason=reason, replaces=replaces)
-    return (*(action for actions in gone for action in actions), create)
+    return (*teardown_actions(conflicting, reason, inputs.secret_digests), create)
 
 
 def _start_reason(inputs: ReplicaStepInput) -> str:
@@ -420,8 +424,9 @@ def _secret_actions(inputs: ReplicaStepInput, *, is_new: bool = False, signal: s
     if not is_new and inputs.secret_digests.get(inputs.name) == wanted:
         return ()
     reason = "new values" if inputs.secret_digests.get(inputs.name) else "not in memory"
-    fields = {"container": inputs.name, "reason": reason, "signal": signal}
-    return (ProvideSecrets(replica=inputs.replica, **fields),)
+    return (
+        ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason, signal=signal),
+    )
 
 
 def _stops(containers: Iterable[Container], reason: str) -> Actions:

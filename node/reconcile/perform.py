@@ -40,8 +40,10 @@ async def perform_action(
             if action.signal:
                 # The digest comes last, so that the signal is repeated after an interruption.
                 vault.write_secrets(name, files, access, "")
-                fields = {"container": name, "name": name, "signal": action.signal}
-                await runtime.perform(Reload(replica=action.replica, **fields))
+                reload = Reload(
+                    replica=action.replica, container=name, name=name, signal=action.signal
+                )
+                await runtime.perform(reload)
                 vault.write_digest(name, digest)
             else:
                 vault.write_secrets(name, files, access, digest)

@@ -386,8 +386,7 @@ class _Planner:
         # A job run finishes in the revision that it started in.
         fitting = [e for e in same_run if _is_run(e) or (e.spec, e.image_id) == identity]
         fitting = [each for each in fitting if each.id not in self.observed.on_wrong_network]
-        fitting.sort(key=lambda each: (not each.is_running, -each.version, each.name))
-        return fitting[0] if fitting else None
+        return min(fitting, key=lambda e: (not e.is_running, -e.version, e.name), default=None)
 
     def _replica_input(
         self,
@@ -396,19 +395,18 @@ class _Planner:
         verdict: HealthVerdict | None,
         record: RestartRecord,
     ) -> ReplicaStepInput:
-        snapshot = self.observed.snapshot
+        containers = self.observed.snapshot.containers
         violations = self.observed.storage_violations
         others = self._others(replica, current)
         process_key = current.process_key if current else ""
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
-        neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
         return ReplicaStepInput(
             replica=replica,
             host=self.host,
             current=current,
             others=tuple(sorted(others, key=lambda each: each.name)),
-            neighbours=tuple(each for each in neighbours if each.is_running),
+            neighbours=tuple(e for e in containers if e.is_running and e.slot != replica.slot),
             leaving=self.leaving,
             has_image=self._missing_image(replica) is None,
             secret_digests=self.observed.secret_digests,
@@ -465,8 +463,7 @@ class _Planner:
     def _removal(self, slot: Slot, containers: list[Container]) -> _Entry:
         ordered = sorted(containers, key=lambda each: each.name)
         reason = "no longer assigned here"
-        digests = self.observed.secret_digests
-        actions = tuple(a for e in ordered for a in next_step.teardown_actions(e, reason, digests))
+        actions = next_step.teardown_actions(ordered, reason, self.observed.secret_digests)
         last = ordered[-1]
         record = self._record(slot, UNWANTED_CONTAINER_SUBJECT)
         if not record.reported_at:

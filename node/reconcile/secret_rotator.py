@@ -86,9 +86,8 @@ class SecretRotator(Struct, kw_only=True):
         services = (each for each in replicas if not each.workload.run)
         if self.rotation.pins:
             samples = [_sample(e, statuses[e.slot], observed, plan, probes) for e in services]
-            deployments = agent.ledger.deployments
             newest = agent.device.secret_versions()
-            self.rotation.advance(samples, deployments, newest, now)
+            self.rotation.advance(samples, agent.ledger.deployments, newest, now)
         if self.rotation.pins == self._announced:
             with suppress(StoreError):  # already reported
                 self._save()

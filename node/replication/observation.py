@@ -233,4 +233,4 @@ def _with_volumes(
 def _is_reachable(peer: Peer, now: float) -> bool:
     if peer.state == "leaving":
         return now - peer.heard_at < LEAVING_SILENCE
-    return peer.state in {"alive", "suspect"}
+    return peer.is_reachable

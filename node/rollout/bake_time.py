@@ -215,6 +215,8 @@ class BakeTracker(Struct):
         failing: dict[str, str] = {}
         for slot, watch in self.state.watched.items():
             sample = by_slot.get(slot)
+            if sample is not None and sample.version != watch.version:
+                sample = None
             criteria = self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_watched_replicas` has not supplied its criteria yet
@@ -297,8 +299,6 @@ class BakeTracker(Struct):
         self, slot: str, version: int, sample: HealthSample | None, now: float
     ) -> _Timer:
         timer = self._timers.get(slot, _Timer(version=version))
-        if sample is not None and sample.version != version:
-            sample = None
         if sample and sample.has_begun and timer.begun_at is None:
             timer = replace(timer, begun_at=now)
         is_healthy = sample is not None and sample.is_healthy
@@ -344,7 +344,7 @@ def _failure_reason(
     sample: HealthSample | None, timer: _Timer, criteria: BakeCriteria, now: float
 ) -> str:
     """Return why an unhealthy revision has failed, or "" if it may still recover."""
-    if sample is None or sample.version != criteria.version:
+    if sample is None:
         return ""
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:

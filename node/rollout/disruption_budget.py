@@ -196,7 +196,7 @@ class DisruptionBudget(Struct, kw_only=True):
             # Based on the clock, so tickets are not reused after a restart.
             self._issued = max(self._issued + 1, int(now * 1000))
             self.ticket = self._issued
-        ahead = {d: e for d, e in inputs.others.items() if self._goes_first(e)}
+        ahead = (device for device, peer in inputs.others.items() if self._goes_first(peer))
         self._ahead = {each: self._ahead.get(each, now) for each in sorted(ahead)}
 
     def _leave_queue(self) -> None:
@@ -370,14 +370,14 @@ class DisruptionBudget(Struct, kw_only=True):
             return False
         taken = inputs.down
         replicas = inputs.replicas
-        for peer in _sorted(inputs):
+        for peer in inputs.others.values():
             if peer.is_reachable:
                 taken += peer.intent.down if peer.intent else 0
                 replicas += peer.replicas
             else:
                 missing = self._weigh_unreachable(peer, inputs, now)
-                taken = taken + missing.taken
-                replicas = replicas + missing.replicas
+                taken += missing.taken
+                replicas += missing.replicas
         return taken < self._allowed(inputs, replicas)
 
     def _wake_at(self, now: float) -> float | None:

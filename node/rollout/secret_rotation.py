@@ -182,7 +182,7 @@ class SecretRotation(Struct, kw_only=True):
         # While a replica is starting, no healthy one may stop.
         statuses = [each.status for each in starting or replicas if each.status.slot in candidates]
         if statuses:
-            workloads = {each.name: each for each in deployment.workloads} if deployment else {}
+            workloads = deployment.workloads_by_name if deployment else {}
             _, first = min(
                 (dependencies.count_dependencies(workloads, each.workload), each.slot)
                 for each in statuses
@@ -207,7 +207,8 @@ class SecretRotation(Struct, kw_only=True):
                 problem = sample.problem or "not healthy within progress_deadline"
                 pin = self.pins[status.slot] = replace(pin, problem=problem[:MAX_REASON_LENGTH])
             check_at = math.inf if pin.problem else late_at
-            check_at = now if status.healthy else check_at
+            if status.healthy:
+                check_at = now
         if check_at <= now:
             check_at = now + BAKE_POLL_INTERVAL
         self._timers[status.slot] = replace(timer, health=health, check_at=check_at)

@@ -47,7 +47,6 @@ UNUSED_PERMIT_TTL = 10.0
 PERMIT_RETRY_DELAY = 60.0
 """Seconds before a permission to stop a replica that went unused is requested again."""
 WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: requesting permission to update"
-REACHABLE_STATES = frozenset({"alive", "suspect"})
 
 
 class LocalReplica(Struct, frozen=True, kw_only=True):
@@ -276,7 +275,7 @@ def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, Bu
         peers[device] = BudgetPeer(
             device=device,
             name=peer.name,
-            is_reachable=peer.state in REACHABLE_STATES,
+            is_reachable=peer.is_reachable,
             since=NEVER_TIMESTAMP if peer.state == "unknown" else peer.since,
             intent=budget_messages.decode_update_intent(body),
             movable_replicas=holds[device],

@@ -113,9 +113,9 @@ def _state(
     attempt = state_machine.current_attempt(record, now.since_boot)
     # A neighbour that takes over must repeat the whole run: it lacks the outputs.
     ended = 0 if job.has_pending_steps else record.ended
-    if run is None and job.next_message:
-        wakes.append(state_machine.next_message_run_time(record, now))
     if run is None:
+        if job.next_message:
+            wakes.append(state_machine.next_message_run_time(record, now))
         state, is_healthy, why = _idle_status(record, job, now, due_in)
         wake_at = min(wakes, default=None)
         return JobState(
@@ -127,7 +127,7 @@ def _state(
         # Checked here too, because a full disk may prevent saving the job's record.
         is_flooding = now.output_bytes > MAX_JOB_OUTPUT_BYTES
         # Another device may hold the lease, and the hub would count "running" as a takeover.
-        awaits_voters = is_gone and job.is_strict and job.note is None
+        awaits_voters = is_gone and job.awaits_voters
         progress = tries if run.attempts > 1 else ""
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
@@ -203,9 +203,8 @@ def _failed_elsewhere_status(record: JobRecord, job: JobConfig) -> IdleJobStatus
 
 def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
-    awaits_voters = job.is_strict and job.note is None
-    if awaited := job.trouble or (AWAITS_VOTERS_REASON if awaits_voters else ""):
-        return "waiting", False, awaited
+    if job.trouble or job.awaits_voters:
+        return "waiting", False, job.trouble or AWAITS_VOTERS_REASON
     if job.run.at and not now.has_clock:
         return "waiting", True, "waiting for clock sync"
     return _waiting_for_run_status(record, job)
@@ -241,7 +240,7 @@ def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
     success is final.
     """
     if not job.runs_once_per_revision:
-        return record.runs[-1] if record.runs else None
+        return record.last_run
     name = state_machine.revision_run_name(job.name, job.version)
     own = [
         run

@@ -70,14 +70,18 @@ class JobRecord(
     """When a run last succeeded on this device."""
 
     @property
+    def last_run(self) -> JobRun | None:
+        return self.runs[-1] if self.runs else None
+
+    @property
     def unfinished_run(self) -> JobRun | None:
         """Return the unfinished run, or None."""
-        last = self.runs[-1] if self.runs else None
+        last = self.last_run
         return last if last is not None and last.is_running_or_due else None
 
-    def has_run_named(self, name: str) -> bool:
-        """Return whether there is a run of this name."""
-        return any(each.name == name for each in self.runs)
+    def find_run(self, name: str) -> JobRun | None:
+        """Return the run of this name, or None."""
+        return next((each for each in self.runs if each.name == name), None)
 
     def with_run(self, run: JobRun) -> "JobRecord":
         """Return the record with this run added, replacing any of the same name."""

@@ -230,7 +230,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
         """Return a run by name, or None if it is no longer in the history."""
-        return next((each for each in self.history(slot).runs if each.name == name), None)
+        return self.history(slot).find_run(name)
 
     def prune(self, deployments: Iterable[str]) -> None:
         """Delete the records, messages and outputs of removed deployments.
@@ -369,7 +369,7 @@ class JobScheduler(Struct, kw_only=True):
                 self.emit_event("failed", "store", str(error))
                 self._refused.add(slot)
                 return
-            last = result.record.runs[-1] if result.record.runs else None
+            last = result.record.last_run
             if job.is_strict and last and last.state == "done" and last.attempts:
                 # The job's next owner need not repeat this run.
                 self.record_note(slot, voter_notes.encode_run_finished(last.name, last.attempts))
@@ -464,7 +464,7 @@ class JobScheduler(Struct, kw_only=True):
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
         try:
-            return self._state_folder().load(_record_file(slot)) or JobRecord()
+            return StateFolder(self.folder).load(_record_file(slot)) or JobRecord()
         except StoreError as error:
             self.emit_event("damaged", slot, f"{error}; the job's run history is lost")
             with suppress(OSError):  # otherwise it is reported again
@@ -472,11 +472,8 @@ class JobScheduler(Struct, kw_only=True):
             return JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        self._state_folder().save(_record_file(slot), changed)
+        StateFolder(self.folder).save(_record_file(slot), changed)
         self._records[slot] = changed
-
-    def _state_folder(self) -> StateFolder:
-        return StateFolder(self.folder)
 
     def _path(self, slot: Slot) -> Path:
         return self.folder / _file(slot)

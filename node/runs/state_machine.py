@@ -97,6 +97,11 @@ class JobConfig(Struct, frozen=True, kw_only=True):
         return (self.first or self.run).is_once
 
     @property
+    def awaits_voters(self) -> bool:
+        """Return whether the lease quorum has yet to report an at-most-once job's last attempt."""
+        return self.is_strict and self.note is None
+
+    @property
     def may_be_daemon(self) -> bool:
         """Return whether the job runs once, has retries and no timeout, and is not strict."""
         is_endless = self.run.is_once and self.runs_once_per_revision and not self.run.has_timeout
@@ -139,7 +144,7 @@ class JobTransition(Struct, frozen=True, kw_only=True):
 
 def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
     """Update a job's run history from the current time and its container's state."""
-    if now.is_busy or (job.is_strict and job.note is None):
+    if now.is_busy or job.awaits_voters:
         return JobTransition(record=record)
     machine = _StateMachine(record=record, job=job, now=now)
     machine.merge_previous_owner()
@@ -193,7 +198,7 @@ def add_manual_run(
         return record.with_run(JobRun(name=name, version=job.version, letter=message))
     name = f"{job.name}@{schedule.format_run_time(now.wall, exactly=True)}"
     at = now.wall
-    while record.has_run_named(name):
+    while record.find_run(name):
         at += 1.0
         name = f"{job.name}@{schedule.format_run_time(at, exactly=True)}"
     return record.with_run(JobRun(name=name, version=job.version))
@@ -211,7 +216,7 @@ def trigger_message_number(name: str) -> int:
 
 def next_message_run_time(record: JobRecord, now: JobObservation) -> float:
     """Return when a job may process its next queued message, in seconds since boot."""
-    last = record.runs[-1] if record.runs else None
+    last = record.last_run
     if last is None or last.since > now.since_boot:
         return now.since_boot
     return last.since + PAUSE_BETWEEN_MESSAGE_RUNS
@@ -276,14 +281,14 @@ class _StateMachine(Struct, kw_only=True):
             return
         if trigger_message_number(note.run):
             return  # message numbers are local to each device
-        known = next((e for e in self.record.runs if e.name == note.run), None)
+        known = self.record.find_run(note.run)
         if known is not None and known.attempts >= note.attempts:
             return
         run = known or JobRun(name=note.run, version=self.job.version)
         due_at = schedule.parse_run_time(note.run.partition("@")[2])
         state: RunState = "done" if note.is_over else "running"
         updated = replace(run, state=state, attempts=note.attempts, due_at=due_at)
-        self.record = self.record.with_run(updated)
+        self._store_run(updated)
         if due_at:
             self.record = replace(self.record, handled=max(self.record.handled, due_at))
 
@@ -296,7 +301,7 @@ class _StateMachine(Struct, kw_only=True):
         attempt = container.attempt if container else None
         if container is None or attempt is None or not container.started_at:
             return
-        if self.record.unfinished_run is None and not self.record.has_run_named(attempt.run):
+        if self.record.unfinished_run is None and not self.record.find_run(attempt.run):
             run = JobRun(
                 name=attempt.run,
                 version=container.version,
@@ -305,7 +310,7 @@ class _StateMachine(Struct, kw_only=True):
                 began_at=container.started_at,
                 since=self.now.since_boot,
             )
-            self.record = self.record.with_run(run)
+            self._store_run(run)
 
     def check_open_run(self, run: JobRun) -> None:
         """Update the job's unfinished run from its container's state."""
@@ -323,12 +328,12 @@ class _StateMachine(Struct, kw_only=True):
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
             if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES:
-                self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
+                self._store_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
             elif is_late and self.job.run.has_timeout and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
-                self.record = self.record.with_run(replace(run, reason=why))
+                self._store_run(replace(run, reason=why))
             elif self._is_replaced(run) and not run.reason:
-                self.record = self.record.with_run(replace(run, reason=REPLACED_REASON))
+                self._store_run(replace(run, reason=REPLACED_REASON))
         elif not container.is_running_without_process or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
             self._end(run, container)
 
@@ -357,16 +362,16 @@ class _StateMachine(Struct, kw_only=True):
         job = self.job
         name = revision_run_name(job.name, job.version)
         finished = (self.record.ended, job.other_runs.failed)
-        is_over = self.record.has_run_named(name) or job.version in finished
+        is_over = self.record.find_run(name) is not None or job.version in finished
         if self.record.unfinished_run is None and not is_over:
-            self.record = self.record.with_run(JobRun(name=name, version=job.version))
+            self._store_run(JobRun(name=name, version=job.version))
 
     def open_step(self) -> None:
         """Create the run of a workflow step whose dependencies have finished."""
         job = self.job
         if job.step == "due" and self.record.unfinished_run is None:
             run = JobRun(name=f"{job.name}@{job.workflow_run}", version=job.version)
-            self.record = self.record.with_run(run)
+            self._store_run(run)
 
     def open_message(self) -> None:
         """Create a run for the next message in the job's queue."""
@@ -376,9 +381,9 @@ class _StateMachine(Struct, kw_only=True):
             return
         name = _message_run_name(job, number)
         is_next = self.now.since_boot >= next_message_run_time(self.record, self.now)
-        if is_next and not self.record.has_run_named(name):
+        if is_next and not self.record.find_run(name):
             run = JobRun(name=name, version=job.version, letter=number)
-            self.record = self.record.with_run(run)
+            self._store_run(run)
             if job.is_message_too_large:
                 self._emit_result(run, "failed", f"failed: {MESSAGE_TOO_LARGE_REASON}")
                 self._close(replace(run, state="failed", reason=MESSAGE_TOO_LARGE_REASON))
@@ -412,9 +417,9 @@ class _StateMachine(Struct, kw_only=True):
             before = self.record.unfinished_run or self.record.runs[-1]
             why = f"{before.name} has not finished"
             self._emit(f"{name} is skipped: {why}", run=name, outcome="skipped")
-        elif not self.record.has_run_named(name):
+        elif not self.record.find_run(name):
             run = JobRun(name=name, version=job.version, due_at=due.due_at)
-            self.record = self.record.with_run(run)
+            self._store_run(run)
 
     def _skip_other_runs(self) -> None:
         """Skip the scheduled runs that failed on the previous device, or may have run there."""
@@ -505,9 +510,12 @@ class _StateMachine(Struct, kw_only=True):
     def _emit(self, text: str, **parts: Unpack[DeviceEventFields]) -> None:
         self.events.append(JobEvent(text=text, parts=parts))
 
+    def _store_run(self, run: JobRun) -> None:
+        self.record = self.record.with_run(run)
+
     def _record_end(self, run: JobRun) -> None:
         over = replace(run, ended_at=max(0.0, self.now.wall), since=self.now.since_boot)
-        self.record = self.record.with_run(over)
+        self._store_run(over)
 
 
 def track_schedule_change(old: JobConfig | None, job: JobConfig, wall: float) -> JobConfig:

@@ -51,8 +51,7 @@ def _reason(peer: Peer) -> str:
 
 def _detour(peer: Peer) -> Detour:
     """Return the indirect route to a neighbour, or "" if it is reached directly."""
-    is_reachable = peer.state in {"alive", "suspect"}
-    return peer.path if is_reachable and peer.path != "direct" else ""
+    return peer.path if peer.is_reachable and peer.path != "direct" else ""
 
 
 def _is_healthy(peer: Peer) -> bool:

@@ -63,8 +63,8 @@ def test_start_is_an_update_only_if_the_revision_changes(revisions_behind, is_up
 
 def test_teardown_wipes_secrets_only_if_there_are_any():
     container = exited(a_container(WEB))
-    without = next_step.teardown_actions(container, "x", {})
-    having = next_step.teardown_actions(container, "x", {container.name: "p"})
+    without = next_step.teardown_actions([container], "x", {})
+    having = next_step.teardown_actions([container], "x", {container.name: "p"})
     assert [type(each) for each in without] == [Remove]
     assert [type(each) for each in having] == [Remove, WipeSecrets]
 

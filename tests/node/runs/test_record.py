@@ -21,5 +21,5 @@ def test_only_the_newest_runs_are_kept():
     assert len(history.runs) == MAX_RUNS_KEPT
     assert history.unfinished_run is None
     assert history.with_run(JobRun(name="a/b@r99", version=99)).unfinished_run
-    assert not history.has_run_named("a/b@r4")
-    assert history.has_run_named("a/b@r5")
+    assert not history.find_run("a/b@r4")
+    assert history.find_run("a/b@r5")
