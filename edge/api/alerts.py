@@ -43,6 +43,7 @@ AlertKind = Literal[
     OriginalAlertKind,
     "volume-vanished",
     "device-degraded",
+    "broker-unreachable",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

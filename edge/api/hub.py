@@ -22,6 +22,7 @@ class HubWord(Struct, frozen=True, kw_only=True):
     asks_for: Annotated[
         str, doc("signed documents that the hub lost in a restore and requests from devices")
     ] = ""
+    lacks_broker: Annotated[bool, doc("whether the hub cannot reach the MQTT broker")] = False
     schema: Annotated[Counter, doc("the highest document schema version the hub supports")] = 1
     learns_names: Annotated[
         bool, doc("whether the hub's TLS certificate includes the host name signed by the root key")

@@ -8,6 +8,8 @@ from edge.documents import Deployment
 from edge.health import jobs, replicas
 from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
+from edge.placement.volumes import named_volumes
+from edge.rollout_status import ROLLBACK_PHASES
 from edge.text_utils import join_truncated, pluralise
 
 FIRST_START_MAX = 30.0
@@ -89,9 +91,21 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
         Subject(name + at_site, site=site, deployment=first.deployment, workload=first.workload),
         "uncertain" if any(map(rows.may_be_running, wanted)) else "error",
         f"{name} has no healthy replica{at_site}: {cause}",
-        f"edgectl ps {first.deployment}",
+        _outage_advice(rows, first),
         replicas=wanted,
     )
+
+
+def _outage_advice(rows: FleetRows, row: ReplicaRow) -> str:
+    name = row.deployment
+    is_rolled_back = any(e.name == name and e.phase in ROLLBACK_PHASES for e in rows.rollouts)
+    has_data = any(map(named_volumes, rows.ledger.deployments[name].workloads))
+    if is_rolled_back and has_data and row.state != "unknown":
+        return (
+            "the revision that was rolled back may have changed the data;"
+            f" `edgectl rollout status {name}` shows how to restore it"
+        )
+    return f"edgectl ps {name}"
 
 
 def _is_available(rows: FleetRows, row: ReplicaRow) -> bool:

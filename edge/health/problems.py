@@ -40,7 +40,7 @@ class Kind(Enum):
     IMAGE_MISSING = _Names("images", "image-missing")
     IMAGE_STORE_LOW = _Names("images", "image-store-filling")
     IMAGE_NOT_REPLICATED = _Names("images")
-    BROKER_UNREACHABLE = _Names("broker")
+    BROKER_UNREACHABLE = _Names("broker", "broker-unreachable")
     MESSAGES_REJECTED = _Names("refusals")
 
     KEY_EXPIRING = _Names("expiry", "certificate-ending")
@@ -145,7 +145,7 @@ class Kind(Enum):
 
 
 HUB_ALERTS: frozenset[str] = frozenset(
-    each.alert for each in Kind if each.alert and each.check in {"hub", "images"}
+    each.alert for each in Kind if each.alert and each.check in {"hub", "images", "broker"}
 )
 """The kinds of alert about the hub itself, which need no information from devices."""
 

@@ -23,6 +23,8 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
         elif row.phase not in NORMAL_PHASES:
             kind, state = _classify(row)
             summary = f"{title} {state}: {row.reason}" if row.reason else f"{title} {state}"
+            if kind is Kind.ROLLOUT_FAILED:
+                advice += ", for the cause and any restore point; a new revision clears this"
             newest = rows.ledger.deployments.get(row.name)
             if (
                 kind is Kind.ROLLOUT_STALLED

@@ -72,6 +72,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     image_store: ImageStore = ImageStore()
     recovering: str = ""
     """The data that a restored hub is still recovering from the devices."""
+    broker_problem: str = ""
+    """Why the caller cannot reach the broker."""
 
     # Collected only by edgectl.
     clock_lead: float = 0.0
@@ -81,7 +83,6 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     unverified_documents: Collection[str] = ()
     hubs: Sequence[HubRow] = ()
     are_hub_keys_backed_up: bool = True
-    broker_problem: str = ""
     events: Sequence[Event] = ()
     rejections: Mapping[str, int] = {}
     """How many messages the hub has rejected, by message kind and reason."""

@@ -37,7 +37,7 @@ def check_delivery(rows: FleetRows) -> Iterator[Problem]:
 def _undelivered_secret(rows: FleetRows, name: str, devices: Sequence[str]) -> Problem:
     subject = deployment_subject(name)
     summary = f"secret {name} was not delivered to {join_truncated(devices)}"
-    advice = "edgectl secret sync"
+    advice = "edgectl secret sync (if this recurs after each failover or drain, raise `takers`)"
     if rows.unverified_documents:
         advice += f"; if a removed key signed it: edgectl secret set {name} --from-file FILE"
     not_approved = rows.unapproved_devices.get(subject.deployment, ())

@@ -36,6 +36,8 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
                 f"a temporary duplicate of {self.slot} wrote volume {self.name} while"
                 f" {self.runs_on} was unreachable; the replica has kept its own volume there"
             )
+        if self.is_replicated:
+            return f"volume {self.name} may have writes that {self.slot} lacks on {self.runs_on}"
         return (
             f"{self.slot} runs on {self.runs_on} without the data that it left in volume"
             f" {self.name}"

@@ -145,7 +145,8 @@ def version_advice(name: str) -> str:
     """Return how to choose between the current version of a volume and another one."""
     return (
         "compare the time and size of the versions in `edgectl volumes`; to use this one and set"
-        f" the current one aside, run `edgectl volumes promote {name} --from ID`"
+        f" the current one aside with all its later writes, run `edgectl volumes promote {name}"
+        " --from ID`; once you need none of a version's writes, `volumes remove` clears it"
     )
 
 

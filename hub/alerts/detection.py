@@ -10,6 +10,7 @@ from edge.units import DAY, HOUR, MINUTE
 from hub.alerts.models import DetectedProblem
 
 DELAYS: Mapping[Kind, float] = {
+    Kind.BROKER_UNREACHABLE: MINUTE,  # its restart takes less
     Kind.NOTIFICATIONS_FAILING: 5 * MINUTE,  # a receiver's restart takes less
     Kind.DEVICE_CERTIFICATE_EXPIRING: MINUTE,
     Kind.DEVICE_DEAD: MINUTE,  # its neighbours have confirmed it

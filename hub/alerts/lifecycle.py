@@ -66,6 +66,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "image-store-filling": ("the hub's image store is nearly full", "edgectl get images"),
     "alert-config-invalid": ("the hub cannot use alerts.toml", "edge-hub test-alert"),
     "notifications-failing": ("receivers do not get notifications", "edgectl events"),
+    "broker-unreachable": ("the hub is not connected to the broker", "edgectl doctor"),
     "dashboard-down": ("the hub cannot open the dashboard's port", "edgectl doctor"),
     "upgrade-failed": ("devices rolled back an upgrade", "edgectl upgrade status"),
     "upgrade-stuck": ("devices are blocked or stuck in an upgrade", "edgectl upgrade status"),

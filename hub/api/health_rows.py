@@ -41,6 +41,7 @@ def collect_rows(state: HubState, now: float, snapshot: RolloutSnapshot | None =
         missed_deletions=succession.missed_deletions(ledger, reported, now),
         lapsed_rollbacks=dict(_lapsed_rollbacks(state, now)),
         recovering=state.recovery.summary,
+        broker_problem=state.broker_problem,
     )
 
 

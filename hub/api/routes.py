@@ -182,6 +182,7 @@ class Api:
                 version=self._info.version,
                 adopted=state.is_trusted_by_fleet,
                 asks_for=state.recovery.summary,
+                lacks_broker=bool(state.broker_problem),
                 schema=schemas.newest_schema(),
                 learns_names=True,
                 box=self._writer.encrypted_private_keys,

@@ -135,13 +135,16 @@ class HubMqttClient:
                 self.writer.handle_message(event)
             case Connected():
                 self.is_connected = True
+                self.writer.state.broker_problem = ""
                 self.log("connected to the broker")
                 self.writer.emit_event("connected", "broker", "republishing all retained messages")
                 self._record_connect(builtin)
                 publisher.republish_all()
             case Disconnected():
                 self.is_connected = False
-                self.log(f"not connected to the broker: {event.reason}")
+                problem = f"not connected to the broker: {event.reason}"
+                self.writer.state.broker_problem = f"the hub is {problem}"
+                self.log(problem)
                 cause = NO_MQTT5_CAUSE if event.lacks_mqtt5 else ""
                 self.writer.emit_event("disconnected", "broker", event.reason, cause=cause)
 

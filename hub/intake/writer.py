@@ -330,6 +330,7 @@ class StateWriter:
         self.state = load_state(self.identity.key.public, snapshot)
         self.state.presence = before.presence
         self.state.broker_since = before.broker_since
+        self.state.broker_problem = before.broker_problem
         self.state.subscribed_since = before.subscribed_since
         self.state.alarms = before.alarms
         self.state.relay = before.relay

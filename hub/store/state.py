@@ -107,6 +107,8 @@ class HubState(Struct, kw_only=True):
     reports: dict[str, ReceivedReport] = field(default_factory=dict)
     presence: dict[str, DevicePresence] = field(default_factory=dict)
     broker_since: float = 0.0
+    broker_problem: str = ""
+    """Why the hub has lost the broker or could not connect to it, or ""."""
     subscribed_since: float = 0.0
     """When the hub subscribed to the devices' MQTT topics; infinite until it has."""
     instances: dict[str, tuple[str, ...]] = field(default_factory=dict)

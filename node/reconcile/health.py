@@ -74,7 +74,7 @@ def unhealthy_reason(state: ProbeState, health: Health) -> str:
         return reason
     period = f"{health.start_period:g} s" if health.start_period else "none"
     hint = f"if it needs longer to start, raise health.start_period ({period} now)"
-    return f"{reason}; {hint}"
+    return f"{reason}; {hint}, else see its logs"
 
 
 def _count_failure(state: ProbeState, health: Health, now: float) -> ProbeState:

@@ -201,4 +201,4 @@ class StandbySchedule(Struct):
 def describe_refusals(inputs: UnitInput, reasons: dict[str, str]) -> str:
     """Return why no neighbour gets the data, given each one's reason."""
     parts = sorted(f"{inputs.name(device)}: {why}" for device, why in reasons.items())
-    return join_truncated(parts, separator="; ") or "the site has no other device"
+    return join_truncated(parts, separator="; ") or "found no other device at its site so far"

@@ -58,6 +58,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
             rows, etag = fleet.hub.list_nodes_if_changed(since, wait)
             if rows is not None and not since:
+                _warn_if_stale(fleet)
                 _warn_unverified(fleet, rows)
                 _print_maintenance(fleet)
             return (None if rows is None else filter_by_labels(rows, labels)), etag
@@ -97,6 +98,7 @@ def _image_cells(row: ImageRow) -> tuple[str, ...]:
 def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
     """List deployments and their healthy replica counts."""
     with open_fleet(opts.context) as fleet:
+        _warn_if_stale(fleet)
 
         def fetch(since: str, wait: float) -> tuple[Sequence[dict[str, Any]] | None, str]:
             rows, etag = fleet.hub.list_deployments_if_changed(since, wait)
@@ -119,6 +121,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watched: bool) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
+        _warn_if_stale(fleet)
 
         def fetch(since: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
             rows, etag = fleet.hub.list_replicas_if_changed(deployment, since, wait)
@@ -148,6 +151,11 @@ def filter_by_labels(rows: Sequence[NodeRow], labels: LabelSelectors) -> Sequenc
 
     pairs = [pair for selector in labels for pair in selector.items()]
     return device_rows.filter_by_labels(rows, pairs)
+
+
+def _warn_if_stale(fleet: Fleet) -> None:
+    if fleet.snapshot.hub_info().lacks_broker:
+        terminal.print_message("warning: these states are stale: the hub cannot reach the broker")
 
 
 def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:

@@ -184,6 +184,8 @@ def _deployment(
     if not problems:
         return Item(name=name, state="healthy", ok=True, detail=detail)
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
+    if any(row.job is None for row in replicas):
+        healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
     return Item(name=name, state="degraded" if healthy else "down", ok=False, detail=detail)
 
 

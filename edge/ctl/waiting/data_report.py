@@ -79,7 +79,7 @@ def _describe_recovery(
         cause = f"a promotion or failover has since set version {join_truncated(replaced)} aside"
         yield f"{cause}, so you may have gone back already; see `edgectl volumes`"
     if not units:
-        yield "no online standby has a restore point yet; `edgectl volumes` lists all versions"
+        yield "found no restore point on the online devices; `edgectl volumes` lists all versions"
     replicas = fleet.hub.replicas(deployment.name)
     rolled_back = failed_update.rolled_back_services(replicas, deployment.version)
     units = [failed_update.since_healthy_revision(each, rolled_back) for each in units]
@@ -96,7 +96,7 @@ def _describe_recovery(
 def _find_points(
     fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow], timeout: float
 ) -> tuple[FleetVolumes, list[UpdatePoints]]:
-    """Query the devices with the deployment's data, at the sites that the update has reached."""
+    """Query the sites that the update has reached, first the devices that report its data."""
     reported = failed_update.reported_data(deployment.name, nodes)
     marked = [(node, data) for node, data in reported if data.marked_revision == deployment.version]
     sites = {node.site for node, _ in marked or reported}
@@ -109,6 +109,9 @@ def _find_points(
     if not names:
         return FleetVolumes(volumes=(), unheard=skipped), []
     expected = sum(any(copy.node in names for copy in data.copies) for _, data in marked)
+    # A former standby, such as a drained one, keeps its restore points but reports no data.
+    others = (e for e in nodes if e.reporting and e.site in sites and e.name not in holders)
+    names += [each.name for each in others if VERSIONS_FEATURE in each.features]
     site_by_node = {each.name: each.site for each in nodes}
 
     def has_all_points(listing: FleetVolumes) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import rotation_status, secret_rotation
+from edge import rollout_status, rotation_status, secret_rotation
 from edge.api.deployments import Status
 from edge.ctl.fleet import device_rows
 from edge.ctl.hub.rollout_views import RolloutView
@@ -64,6 +64,8 @@ class Update(RevisionStep, kw_only=True):
         match outcome.classify_rollout(view, self.deployment.version):
             case outcome.RolloutSuperseded():
                 return self._superseded_by(view.version)
+            case outcome.RolloutStalled() if self._has_lost_its_wave(view):
+                return Progress("failed", f"cannot continue {self.subject}: {view.reason}")
             case outcome.RolloutFailed(problem=problem) | outcome.RolloutStalled(problem=problem):
                 return Progress("failed", problem)
             case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
@@ -75,6 +77,11 @@ class Update(RevisionStep, kw_only=True):
                 return replace(self._check_finished(view, rows.status, elapsed), notices=notices)
         interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
         return Progress("running", lines=rollout_text.progress_log_lines(view), recheck_in=interval)
+
+    def _has_lost_its_wave(self, view: RolloutView) -> bool:
+        """Return whether resuming cannot help. The hub's reason then has the remedy."""
+        has_other_cause = view.stranded or outcome.failed_replicas(view)
+        return not has_other_cause and rollout_status.has_empty_wave(self.deployment, view)
 
     def _derive_view(self, rows: DeploymentRows, elapsed: float) -> RolloutView | None:
         if self.is_staged:
@@ -100,6 +107,8 @@ class Update(RevisionStep, kw_only=True):
     @property
     def advice(self) -> str:
         name = self.deployment.name
+        if self.view and self.view.phase == "going-back":
+            return f"it is being rolled back: `edgectl rollout watch {name}` resumes watching"
         commands = f"`edgectl ps {name}` shows its replicas"
         if self.is_staged:
             pause = f"`edgectl rollout pause {name}` pauses the rollout"

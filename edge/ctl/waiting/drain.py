@@ -1,6 +1,6 @@
 """The rules for the success of a drain: its replicas have left, and their data is with them."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -9,6 +9,8 @@ from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.moves import FleetRows, MoveTracker, format_problems
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
+from edge.names import deployment_of
+from edge.placement import replicated
 from edge.placement.left_behind import LeftBehindVolume
 from edge.text_utils import join_truncated
 from edge.trust import Ledger
@@ -50,6 +52,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         unscheduled = drain_status.unscheduled_after_drain(self.before, rows.replicas, names)
         warnings = [f"warning: {e.slot} is not running anywhere: {e.reason}" for e in unscheduled]
         warnings += [f"warning: {volume.summary}" for volume in left]
+        warnings += self._copy_warnings(rows.nodes)
         if problem := self._problem():
             return Progress("failed", f"cannot finish draining: {problem}", notices=warnings)
         return Progress("done", f"{self._devices}: drained", notices=warnings)
@@ -91,6 +94,21 @@ class Drain(Operation[FleetRows], kw_only=True):
         returned = [e for e in self._unmoved if (e.slot, e.node) in assigned and e not in left]
         self._unmoved = returned + [e for e in left if e.slot in slots or e.node in retried]
         return left
+
+    def _copy_warnings(self, nodes: Iterable[NodeRow]) -> Iterator[str]:
+        """Yield a warning for each original that the drain leaves without a complete copy."""
+        drained = self.tracker.requests
+        for data in (e for row in nodes for e in row.data or () if e.role == "primary"):
+            if any(each.age is not None and each.node not in drained for each in data.copies):
+                continue
+            slot = data.slots[0]
+            owner = self.ledger.deployments.get(deployment_of(slot))
+            is_affected = slot in self.tracker.moving or any(e.node in drained for e in data.copies)
+            if is_affected and owner and replicated.replicated_volumes(owner, slot):
+                yield (
+                    f"warning: the data of {slot} has no copy on a remaining device yet;"
+                    f" keep {self._devices} on until `edgectl volumes` lists a complete one"
+                )
 
     def _problem(self) -> str:
         if self._unmoved:

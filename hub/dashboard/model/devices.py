@@ -134,10 +134,10 @@ def strip_site_prefix(name: str, site: str) -> str:
 
 
 def describe_exits(row: ReplicaRow) -> str:
-    """Return "exited N times", or "is not running" if the replica never restarted."""
+    """Return "failed N times", or "is not running" if the replica never restarted."""
     if not row.restarts:
         return "is not running"
-    return "exited once" if row.restarts == 1 else f"exited {row.restarts} times"
+    return "failed once" if row.restarts == 1 else f"failed {row.restarts} times"
 
 
 def group_by_site(devices: Iterable[DeviceSummary]) -> list[tuple[str, list[DeviceSummary]]]:

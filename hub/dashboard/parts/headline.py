@@ -42,6 +42,9 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     if not devices:
         text = "Create a join file, copy it to a device’s SD card and switch the device on."
         return FleetHeadline(title="No devices yet.", text=text, tab="empty")
+    if any(each.kind is Kind.BROKER_UNREACHABLE for each in snapshot.problems):
+        text = "Device and replica states are stale. Workloads do not need the broker to run."
+        return FleetHeadline(title="The broker is unreachable.", text=text, tab="stale")
     badges = count_badges(each.badge for each in snapshot.replicas.values())
     expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
     down = badges.get("down", 0)

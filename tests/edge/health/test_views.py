@@ -18,7 +18,7 @@ from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
 from hub.dashboard.model import snapshot
-from hub.dashboard.parts import attention
+from hub.dashboard.parts import attention, headline
 from tests.edge.health.test_deployments import NIGHTLY, fleet
 from tests.edge.health.test_volumes import ReplicatingFleet, primary
 from tests.support import builders, rollout_hub
@@ -87,8 +87,15 @@ def removed_operator():
     return hub(signed(builders.trusted(2, operators=(builders.operator("next"),))))
 
 
+def without_broker():
+    state = fleet({})
+    state.broker_problem = "timed out"
+    return state
+
+
 STATES = {
     "healthy": (lambda: fleet({}), "", ""),
+    "no broker": (without_broker, "error", "broker-unreachable"),
     "stopped": (lambda: fleet(None, replicas=0), "", ""),
     "stopping": (lambda: fleet({}, replicas=0), "warning", ""),
     "crash loop": (lambda: fleet({"restarts": 9, "since": NOW}), "error", ""),
@@ -159,6 +166,11 @@ def test_all_views_agree(build, severity, kinds):
     assert sorted(each.kind for each in alerts) == kinds.split()
     assert doctor_findings(rows, *alerts) == findings
     assert bool(dashboard(state, alerts)) != overview.summarise(rows, alerts).ok
+
+
+def test_the_headline_is_not_healthy_without_the_broker():
+    taken = snapshot.take_snapshot(without_broker(), snapshot.DashboardExtras(), NOW)
+    assert headline.fleet_headline(taken).tab == "stale"
 
 
 def test_a_full_disk_is_reported_once_in_each_view():

@@ -138,7 +138,8 @@ def test_a_diverged_volume_is_reported_until_a_workload_mounts_it():
     (problem,) = fleet.problems("data-left-behind")
     assert problem.subject == "notes/data-diverged-1@n3"
     assert "edgectl volumes promote notes/data@n3 --from" in problem.advice
-    assert "edgectl volumes remove" not in problem.advice
+    assert "edgectl volumes remove" not in problem.advice  # nothing to paste without comparing
+    assert "volumes remove" in problem.advice
     assert fleet.findings() == [("volumes", "problem")]
     fleet.deploy(database(volumes=(Volume(source=DIVERGED.volume, target="/data"),)))
     assert problem.subject + " has diverged" not in str(fleet.problems("data-left-behind"))

@@ -339,3 +339,11 @@ def test_reattach_succeeds_only_on_the_device_with_the_volume(site, monkeypatch,
     site.report("n2", volumes=(VolumeStatus(**LISTED, slot=DB),))
     site.steps += [lambda: site.report("n1"), lambda: site.report(node, DB, term=term)]
     assert site.run("volumes reattach shop/data@n2") == code
+
+
+def test_listings_warn_while_the_hub_lacks_the_broker(site):
+    for problem in ("timed out", ""):
+        site.hub.writer.state.broker_problem = problem
+        for command in ("ps", "get nodes", "get deployments"):
+            assert site.run(command) == 0
+            assert site.err.count("stale") == bool(problem)

@@ -193,3 +193,14 @@ def test_a_start_warns_that_it_may_use_a_copy(site, failover):
     lose_primary(site)
     site.run("rollout undo shop --yes")
     assert ("lacks the latest writes" in site.err) == (failover == "available")
+
+
+def test_the_restore_point_of_a_former_standby_is_found(site):
+    deploy(site)
+    rename(site, "abort", "db", "data")
+    report_primary(site)
+    site.report("n2")
+    point = {**LISTED, "id": "p", "reason": "update", "series": 1, "revision": 2, "age": 60}
+    site.points["n2"] = [point]
+    site.run("rollout status shop")
+    assert "shop/data@n2 --from" in site.err + site.out.decode()

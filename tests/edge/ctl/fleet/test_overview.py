@@ -7,7 +7,8 @@ from edge.api.hub import Event
 from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
 from edge.ctl.fleet import overview
 from edge.documents import Maintenance
-from edge.health import FleetRows
+from edge.health import FleetRows, Kind, find_problems
+from edge.model import Volume
 from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders as a
 from tests.support.health import doctor_findings
@@ -165,3 +166,34 @@ def test_names_a_site_without_a_reachable_device(other, count):
     ]
     problems = summarise(nodes=[NODE, *north]).problems
     assert [each.name for each in problems] == ["site north"] * count
+
+
+def test_a_finished_job_does_not_soften_an_outage():
+    job = replace(REPLICA, workload="migrate", slot="web/migrate.1", state="done")
+    (item,) = summarise(replicas=[job, replace(REPLICA, healthy=False)]).deployments
+    assert item.state == "down"
+
+
+@pytest.mark.parametrize("phase", ["going-back", "failed", "done"])
+@pytest.mark.parametrize("volumes", [(), (Volume(source="data", target="/data"),)])
+def test_an_outage_after_a_rollback_points_to_the_restore_point(phase, volumes):
+    deployment = a.deployment(workloads=(a.workload(volumes=volumes),))
+    rows = replace(
+        HEALTHY,
+        ledger=a.empty_ledger(deployments={"web": deployment}),
+        replicas=[replace(REPLICA, healthy=False)],
+        rollouts=[RolloutRow(name="web", version=1, phase=phase)],
+    )
+    (outage,) = (each for each in find_problems(rows) if each.kind is Kind.WORKLOAD_DOWN)
+    assert ("rollout status web" in outage.advice) == bool(volumes and phase != "done")
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+def test_a_former_original_does_not_mean_that_the_replica_has_no_data(is_replicated):
+    (item,) = summarise(left_behind=[replace(LEFT_BEHIND, is_replicated=is_replicated)]).problems
+    assert ("without the data" in item.detail) != is_replicated
+
+
+def test_an_undelivered_secret_names_the_lasting_remedy():
+    (problem,) = find_problems(replace(HEALTHY, undelivered_secrets={"web/key": ["n1"]}))
+    assert "takers" in problem.advice

@@ -10,7 +10,9 @@ from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import loop, watch
 from edge.ctl.waiting.drain import Drain
-from edge.ctl.waiting.moves import REFUSAL_TIMEOUT, Move, MoveTracker
+from edge.ctl.waiting.moves import REFUSAL_TIMEOUT, FleetRows, Move, MoveTracker
+from edge.model import Volume
+from edge.model.replication import CopyStatus, Replicate
 from tests.edge.ctl.rollout.test_drain_status import row
 from tests.support import builders as a
 
@@ -159,3 +161,23 @@ def test_a_drain_without_any_approved_target_does_not_wait_for_the_devices_retri
     searching = replace(status("copying"), target="")
     progress = tracker.review([node("n1", searching)], [row(DB)], 0)
     assert (progress.is_finished, progress.problems) == (True, {DB: "predicted"})
+
+
+@pytest.mark.parametrize(
+    ("replicate", "moving", "ages", "warnings"),
+    [
+        (Replicate(), {DB}, {}, 1),
+        (Replicate(), {DB}, {"n1": 1.0, "n3": None}, 1),
+        (Replicate(), {DB}, {"n3": 0.0}, 0),
+        (Replicate(), set(), {"n1": 1.0}, 1),
+        (Replicate(), set(), {}, 0),
+        (None, {DB}, {}, 0),
+    ],
+)
+def test_a_drain_warns_if_it_leaves_no_complete_copy(replicate, moving, ages, warnings):
+    db = a.workload("db", volumes=(Volume(source="data", target="/data"),), replicate=replicate)
+    ledger = a.empty_ledger(deployments={"shop": a.deployment("shop", workloads=(db,))})
+    copies = tuple(CopyStatus(node=name, age=age) for name, age in ages.items())
+    rows = FleetRows(replicas=[row(DB, "n2")], nodes=[node("n2", status("", copies=copies))])
+    progress = Drain(tracker=drain(moving=moving), ledger=ledger).progress(rows, 0)
+    assert (progress.state, len(progress.notices)) == ("done", warnings)

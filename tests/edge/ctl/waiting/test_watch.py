@@ -298,3 +298,17 @@ def test_a_poller_resumes_from_its_etag_after_an_outage():
     poller = loop.Poller(lambda etag, wait: hub.get_rollout_status("web", etag, wait))
     assert [poller.poll() for _ in range(3)] == [ROLLING, None, ROLLING]
     assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-1"]
+
+
+def test_a_rollback_is_not_offered_a_pause(capsys):
+    with pytest.raises(KeyboardInterrupt):
+        watched(rollout_view(phase="going-back"), KeyboardInterrupt())
+    assert "rollout pause" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("host", "can_resume"), [(1, True), (2, False)])
+def test_a_rollout_that_lost_its_canary_is_not_offered_a_resume(host, can_resume):
+    with pytest.raises(CommandExit) as raised:
+        watched(rollout_view(unit(host), phase="paused", reason="no progress"))
+    assert raised.value.code == ExitCode.ROLLOUT_FAILED
+    assert ("rollout resume" in str(raised.value)) == can_resume

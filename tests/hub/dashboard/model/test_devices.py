@@ -24,7 +24,7 @@ def test_dead_device_is_down_only_if_a_replica_runs_nowhere(summaries) -> None:
 def test_device_with_a_failing_replica_is_down(summaries) -> None:
     device = summaries["store-3-display-1"]
     assert (device.badge, device.state) == ("down", "down")
-    assert device.why == "signs/player exited 9 times: cannot open /dev/dri/card0"
+    assert device.why == "signs/player failed 9 times: cannot open /dev/dri/card0"
 
 
 def test_other_devices_get_the_badge_of_their_state(summaries) -> None:

@@ -29,7 +29,7 @@ def test_lists_problems_worst_first_with_their_cause() -> None:
     ]
     dead, failing, covered, offline, isolated, new = (text for _, _, text in items)
     assert dead.startswith("tills/till is down until it is back, 2 replicas moved to ")
-    assert failing == "On display-1 it exited 9 times: cannot open /dev/dri/card0."
+    assert failing == "On display-1 it failed 9 times: cannot open /dev/dri/card0."
     assert covered == "No service is down: a neighbour took over."
     assert offline.startswith("All 7 devices went offline at once: the site has lost power")
     assert isolated.endswith(" and 3 more forwarded its heartbeat. Check its uplink.")
