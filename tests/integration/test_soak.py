@@ -4,7 +4,7 @@ import pytest
 
 from tests.soak import lab_fleet, runner
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 EVENTS = ("update:db", "daemon-restart:db", "link-break:db", "rename:broker", "power-cut:db")
 
 

@@ -73,16 +73,16 @@ RELEASE_PARTS = {
     ),
     "release-data": Part(
         25,
-        "replication, restore points, a full disk, and a real application",
+        "replication, restore points, a full disk and a planned reboot",
         on_labs(
             "replication",
-            "soak",
             "replication_boots::restored_disk_yields_to_the_newer_copy",
             "volume_versions::dropped_table_returns_after_the_printed_undo",
             "full_disk::device_that_boots_with_a_full_disk_is_repaired_remotely",
             "reboot::a_site_reboots_without_losing_a_request_or_data",
         ),
     ),
+    "release-soak": Part(10, "a real application through five events", on_labs("soak")),
     "release-network": Part(
         20,
         "sites, gateways, DNS, IPv6, enrolment, several hubs and the lab",
