@@ -464,7 +464,7 @@ class JobScheduler(Struct, kw_only=True):
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
         try:
-            return StateFolder(self.folder).load(_record_file(slot)) or JobRecord()
+            return self._state_folder().load(_record_file(slot)) or JobRecord()
         except StoreError as error:
             self.emit_event("damaged", slot, f"{error}; the job's run history is lost")
             with suppress(OSError):  # otherwise it is reported again
@@ -472,8 +472,12 @@ class JobScheduler(Struct, kw_only=True):
             return JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        StateFolder(self.folder).save(_record_file(slot), changed)
+        self._state_folder().save(_record_file(slot), changed)
         self._records[slot] = changed
+
+    def _state_folder(self) -> StateFolder:
+        """Return where the records are stored. The simulator overrides this."""
+        return StateFolder(self.folder)
 
     def _path(self, slot: Slot) -> Path:
         return self.folder / _file(slot)
