@@ -18,7 +18,7 @@ from edge import documents
 from edge.errors import EdgeError, StoreError
 from edge.events.details import DeviceEventFields
 from edge.model import Facts, ReplicaPlace
-from edge.names import Slot
+from edge.names import Slot, deployment_of
 from edge.trust import Ledger
 from edge.upgrades import waves
 from node.containers.replica import Replica
@@ -35,6 +35,7 @@ from node.device.problems import DeviceProblems
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
+from node.rollout.revision_choice import refused_takeovers
 from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
 
@@ -295,6 +296,12 @@ class Agent:
             places += [each for each in takeovers if each]
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
+
+    def refused_takeovers(self, slots: Iterable[str]) -> dict[str, str]:
+        """Return the neighbours' replicas that a rollout keeps off this device, with the reason."""
+        staged = {name for name, each in self.ledger.deployments.items() if each.fallback}
+        others = [e for e in slots if e not in self.assigned and deployment_of(e) in staged]
+        return refused_takeovers(others, self._rollback_policy().limits) if others else {}
 
     def has_image_for_replica(self, slot: str) -> bool:
         """Return whether a replica has its image and could be started."""

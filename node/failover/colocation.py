@@ -76,8 +76,11 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
 def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
     """Return the failover input with each co-located group reduced to its first replica."""
     combined = {first: _combine([*map(inputs.local_state, e)]) for first, e in groups.items()}
+    # A group is taken over if any of it can run: the rollback target may have fewer workloads.
+    runnable = {first for first, slots in groups.items() if set(slots) - inputs.refused.keys()}
     return replace(
         inputs,
+        refused={slot: why for slot, why in inputs.refused.items() if slot not in runnable},
         view=_collapse_claims(inputs.view, groups),
         movable=_only_first(inputs.movable, groups),
         planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),

@@ -464,6 +464,7 @@ class FailoverLoop:
             missing_revisions=missing_rollback_targets(
                 agent.ledger.deployments.values(), agent.revisions
             ),
+            refused=agent.refused_takeovers(movable),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in movable},

@@ -55,6 +55,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """Each replica's revision, according to the site failover plan."""
     missing_revisions: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each rollback target that this device lacks or cannot verify."""
+    refused: Mapping[str, str] = field(default_factory=dict)
+    """Replica ID → why this device may run neither its newest revision nor the rollback target."""
     has_plan: bool = False
     """Whether the site has a failover plan; if so, only the replicas in it fail over here."""
     assigned: Mapping[Slot, int] = field(default_factory=dict)

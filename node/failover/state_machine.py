@@ -303,7 +303,7 @@ class FailoverStateMachine:
                 self._unschedulable[slot] = _unschedulable_reason(ranking)
                 events += self._unschedulable_events(inputs, slot, now)
             elif isolation != "held" and now >= since + self._takeover_delay(ranking, isolation):
-                if problem := self._missing_revision(inputs, slot):
+                if problem := self._revision_problem(inputs, slot):
                     # The next device in the order acts when its delay ends.
                     self._unschedulable[slot] = problem
                     if reported.get(slot) != problem:
@@ -312,8 +312,10 @@ class FailoverStateMachine:
                     events.append(self._take(inputs, slot, now))
         return events
 
-    def _missing_revision(self, inputs: FailoverInput, slot: Slot) -> str:
-        """Return why this device cannot run the revision that a replica last ran, or ""."""
+    def _revision_problem(self, inputs: FailoverInput, slot: Slot) -> str:
+        """Return why this device has no revision of a replica to run, or ""."""
+        if slot in inputs.refused and slot not in inputs.received:  # its data is already here
+            return f"this device cannot take over: {inputs.refused[slot]}"
         revision = self.ownership.last_revisions((slot,), inputs.versions).get(slot, 0)
         if (inputs.movable[slot].deployment, revision) not in inputs.missing_revisions:
             return ""

@@ -138,6 +138,23 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
     return Candidate(place, "takeover", is_admitted=is_admitted), Candidate(fallback, "fallback")
 
 
+def refused_takeovers(slots: Iterable[str], rules: PlacementRules) -> dict[str, str]:
+    """Return the replicas for which a rollout leaves this device no revision, with the reason.
+
+    The rollout is closed to this device, and its rollback target does not allow the replica here.
+    """
+    refused = {}
+    for slot in slots:
+        candidates = takeover_candidates(slot, 0, rules)
+        newest = find_obstacle(candidates[0], None, rules)
+        if newest is None or newest.code != "closed":
+            continue
+        fallback = candidates[-1].place
+        if problem := limits.placement_problem(fallback, rules):
+            refused[slot] = f"{newest.problem}; in revision {fallback.version}, {problem}"
+    return refused
+
+
 def rollback_target(
     place: ReplicaPlace, rules: PlacementRules, bake: BakeState
 ) -> ReplicaPlace | None:

@@ -75,6 +75,12 @@ def test_group_is_taken_over_in_one_term() -> None:
     assert set(outcome.claims) == set(SLOTS)
 
 
+@pytest.mark.parametrize(("refused", "owned"), [([DB], SLOTS), ([WEB], SLOTS), (SLOTS, ())])
+def test_group_is_taken_over_if_any_of_it_can_run(refused, owned) -> None:
+    seen = site_input("dead", refused=dict.fromkeys(refused, "revision 2 failed"))
+    assert set(stepped(machine(), seen, 100.0, 103.0).owned) == set(owned)
+
+
 def test_group_is_not_taken_over_unless_all_of_it_fits() -> None:
     outcome = stepped(machine(), site_input("dead", memory=600), 100.0, 103.0)
     assert outcome.owned == {}

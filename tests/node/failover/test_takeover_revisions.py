@@ -42,6 +42,15 @@ def test_takeover_waits_for_a_missing_rollback_target() -> None:
     assert machine.step(dead, 121.0).owned == {t.SLOT: 2}
 
 
+def test_device_does_not_take_over_a_replica_that_it_cannot_run() -> None:
+    machine = t.failover()
+    dead = t.site_input(t.view("dead", "alive"))
+    outcome = t.after(machine, replace(dead, refused={t.SLOT: "revision 2 failed"}), 100.0, 110.0)
+    assert not outcome.owned
+    assert t.SLOT in outcome.unschedulable
+    assert machine.step(dead, 111.0).owned == {t.SLOT: 2}
+
+
 def test_updated_replica_does_not_need_the_rollback_target() -> None:
     missing = frozenset({("web", 1)})
     dead = t.site_input(t.view("dead", "alive"), versions={t.SLOT: 2}, missing_revisions=missing)

@@ -204,6 +204,22 @@ def test_takeover_without_the_rollback_target_keeps_the_revision():
     assert takeover(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
 
 
+@pytest.mark.parametrize(
+    ("node", "gates", "is_refused"),
+    [
+        (CANARY, RolloutGates(), False),
+        (CANARY, RolloutGates(failed_revisions=frozenset({("web", 3)})), True),
+        (LATECOMER, RolloutGates(), True),
+        (LATECOMER, RolloutGates(proofs=reports(CANARY)), False),
+    ],
+)
+def test_closed_rollout_refuses_the_takeover_of_a_new_workload(node, gates, is_refused):
+    stored = {**STORED, ("web", 2): a.deployment(version=2, workloads=(a.workload("db"),))}
+    refused = revision_choice.refused_takeovers([SLOT], rules(NEWEST, stored, gates, node, 3))
+    assert (SLOT in refused) == is_refused
+    assert not revision_choice.refused_takeovers([SLOT], rules(NEWEST, STORED, gates, node, 3))
+
+
 def test_takeover_does_not_fall_back_to_evade_the_newest_placement_rules():
     gpu = a.workload(require={"gpu": "yes"})
     newest = a.deployment(version=3, workloads=(gpu,), rollout=a.rollout(), fallback=2)
