@@ -177,14 +177,16 @@ def _select(
     admission = _admission(inputs, usage)
     unavailable = {unit.slot for unit in usage.counted}
     outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}
-    down = [unit for unit in usage.counted if unit.slot not in usage.changing]
+    # A takeover can put a dependency back on the old revision, which stalls its dependant's update.
+    awaited = set() if inputs.memory.is_rollback else outdated
+    down = [e for e in usage.counted if e.slot not in usage.changing or awaited & set(e.needs)]
     may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
     starting: set[str] = set()
     is_first = True
     for units in _update_groups(scope, candidates):
         members = {each.slot for each in units}
         needed = {slot for each in units for slot in each.needs} - members - starting
-        if not inputs.memory.is_rollback and not needed.isdisjoint(outdated):
+        if not needed.isdisjoint(awaited):
             continue
         counted = [each for each in units if not _is_exempt(inputs.memory, each)]
         # Units that are already down cost nothing, or unhealthy ones would wait for ever.

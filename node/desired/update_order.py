@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
+from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
 from node.containers.replica import Hold
@@ -72,6 +73,8 @@ def _is_ready(
     statuses = {e.slot: e for e in observed.statuses}
     running = {each.slot for each in observed.containers if each.is_running}
     local = [each for each in places.values() if (each.deployment, each.workload) == key]
+    # A replica that the revision removes is never updated, and stays until the rollout is over.
+    local = [each for each in local if slot_kinds.workload_has_replica(needed, each.slot)]
     return bool(local) and all(
         (status := statuses.get(place.slot)) is not None
         and place.version == status.version >= deployment.version

@@ -12,7 +12,7 @@ Running containers are left alone. `node.desired.update_order` delays their upda
 from collections.abc import Iterable, Mapping, Sequence
 
 from edge.model import ReplicaStatus
-from edge.placement import volumes
+from edge.placement import slot_kinds, volumes
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
 from node.containers import container_spec
@@ -78,8 +78,20 @@ def awaited_dependency(
         elif is_restart:
             is_met = any(e.workload.run or is_ready(e, need.outcome) for e in needed)
         else:
+            needed = _without_surplus(needed)
             updated = (each.version >= replica.version for each in needed)
             is_met = all(updated) and all(is_ready(e, need.outcome) for e in needed)
         if not is_met:
             return need.workload
     return ""
+
+
+def _without_surplus(replicas: Sequence[Replica]) -> list[Replica]:
+    """Drop a workload's replicas that its update removes. They stay until the rollout is over."""
+    newest = max(replicas, key=lambda each: each.version)
+    return [
+        each
+        for each in replicas
+        if each.version == newest.version
+        or slot_kinds.workload_has_replica(newest.workload, each.slot)
+    ]

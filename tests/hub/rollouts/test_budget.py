@@ -69,6 +69,13 @@ def test_dependencies_are_updated_first() -> None:
     assert forward(*waiting).starting == {"b", "c"}
 
 
+@pytest.mark.parametrize("group_by", [LIMITS.group_by, "site"])
+def test_updating_replica_does_not_block_its_outdated_dependency(group_by) -> None:
+    limits = replace(LIMITS, max_unavailable=Limit(count=1), group_by=group_by)
+    stalled = updating("a", node="n1", needs=("b",), healthy=False)
+    assert forward(stalled, unit("b", node="n1"), unit("c"), limits=limits).starting == {"b"}
+
+
 def test_all_at_once_ignores_the_budget() -> None:
     limits = msgspec.structs.replace(LIMITS, strategy="all-at-once")
     waiting = [unit(name) for name in ("n1", "n2", "n3")]

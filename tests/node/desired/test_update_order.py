@@ -8,6 +8,7 @@ from edge.model import Run
 from node.desired.agent import Agent
 from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.desired.update_order import dependency_hold
 from tests.node.desired.test_agent import agent, assigned, folder
 from tests.support import builders as a
 from tests.support.replicas import a_port
@@ -73,6 +74,18 @@ def test_stopped_dependency_is_not_waited_for(folder):
     deploy(node, 1, DB, api)
     deploy(node, 2, replace(DB, replicas=0), api)
     assert observe(node) == {"api": 2}
+
+
+def test_replica_that_the_update_removes_is_not_waited_for():
+    api = replace(API, needs=("db",))
+    revisions = {
+        ("web", 1): a.deployment(version=1, workloads=(replace(DB, replicas=2), api)),
+        ("web", 2): a.deployment(version=2, workloads=(DB, api)),
+    }
+    versions = {"web/db.1": 2, "web/db.2": 1, "web/api.1": 2}
+    places = {slot: a.place(slot, version) for slot, version in versions.items()}
+    observed = ObservedState(statuses=(a.status("web/db.1", 2), a.status("web/db.2")))
+    assert dependency_hold(a.place("web/api.1", 1), places, revisions, observed) is None
 
 
 def test_dependency_that_takes_over_a_port_is_not_waited_for(folder):

@@ -61,6 +61,14 @@ def test_migration_waits_for_the_new_revision_of_its_database(db_version):
     assert not wait_reason(replace(DB, version=2), job, statuses=[status("db", version=2)])
 
 
+@pytest.mark.parametrize(("replicas", "waits_for"), [(1, ""), (2, "waiting for db")])
+def test_replica_that_the_update_removes_is_not_waited_for(replicas, waits_for):
+    job = replace(MIGRATE, version=2, workload=replace(MIGRATE.workload, needs=("db",)))
+    old = a_replica("web/db.2", workload=replace(DB.workload, replicas=2))
+    new = replace(DB, version=2, workload=replace(DB.workload, replicas=replicas))
+    assert wait_reason(old, new, job, statuses=[status("db", version=2)]) == waits_for
+
+
 def test_old_service_restarts_after_its_database_although_the_new_migration_failed():
     replicas = (replace(DB, version=2), replace(MIGRATE, version=2), WEB)
     failed, stopped = status("migrate", "failed", 2, healthy=False), [exited(a_container(WEB))]
