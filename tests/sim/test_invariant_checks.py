@@ -91,6 +91,18 @@ def test_detects_a_repeat_of_a_completed_run() -> None:
     assert repeated(job(1, 0), job(2, 0, "n2"), failover="strict") == []
 
 
+def test_a_moved_job_may_restart_only_an_unfinished_run() -> None:
+    moved = replace(job(1, 0, "n2"), term=2)
+    assert repeated(job(1, 1), job(2, None), moved) == []
+    assert repeated(job(1, 0), moved) != []
+
+
+def test_a_job_fills_its_volume_again_only_after_a_change_of_device() -> None:
+    first = replace(job(1, 0), volumes=frozenset({"data"}))
+    assert repeated(first, replace(first, node="n2", term=2), replace(first, term=3)) == []
+    assert repeated(first, replace(first, term=3)) != []
+
+
 def test_a_neighbour_may_restart_an_available_run() -> None:
     """The retry limit applies per device."""
     both = (job(1, 1), job(2, 1), job(1, 1, "n2"), job(2, 1, "n2"))

@@ -104,26 +104,39 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
 
     If a device dies before it reports a finished run, another device may use up the retries. A job
     with ``failover = "available"`` may be started again by the device that takes it over. So may
-    a run-once job with a volume, which it has to fill on each device.
+    a run-once job with a volume, which it has to fill whenever it changes device. Without failover,
+    an unfinished run begins again on the device to which an operator moves it.
     """
-    starts: dict[tuple[str, str], list[ContainerRun]] = {}
-    allowed: dict[tuple[str, str], int] = {}
+    starts: dict[str, list[ContainerRun]] = {}
+    violations = {}
     for each in history:
         workload = _workload(each, signed)
         if each.attempt is None or workload is None or workload.run is None:
             continue
-        fills_volume = each.volumes and not workload.run.at
-        where = f" on {each.node}" if workload.failover == "available" or fills_volume else ""
-        key = (f"{each.attempt.run} of {each.slot}", where)
-        starts.setdefault(key, []).append(each)
-        has_succeeded = any(earlier.exit_code == 0 for earlier in starts[key][:-1])
-        is_done = workload.failover == "none" and has_succeeded
-        allowed[key] = 0 if is_done else workload.run.retries + 1
+        run = f"{each.attempt.run} of {each.slot}"
+        earlier = _counted_starts(starts.setdefault(run, []), each, workload)
+        starts[run].append(each)
+        is_done = workload.failover == "none" and any(e.exit_code == 0 for e in earlier)
+        if is_done or len(earlier) > workload.run.retries:
+            violations[run] = f"{len(earlier) + 1} times, last on {each.node}"
     return [
-        f"{run} was started{where} {len(runs)} times, more often than allowed"
-        for (run, where), runs in sorted(starts.items())
-        if len(runs) > allowed[run, where]
+        f"{run} was started more often than allowed: {text}"
+        for run, text in sorted(violations.items())
     ]
+
+
+def _counted_starts(
+    earlier: list[ContainerRun], start: ContainerRun, job: Workload
+) -> list[ContainerRun]:
+    """Return the earlier starts of a job's run that count towards its retries at a new start."""
+    local = [each for each in earlier if each.node == start.node]
+    if start.volumes and job.run and not job.run.at:
+        away = (e.term for e in earlier if e.node != start.node and e.term < start.term)
+        left_in = max(away, default=0)
+        return [each for each in local if each.term >= left_in]
+    if job.failover == "none":
+        return [e for e in earlier if e in local or e.term >= start.term or e.exit_code == 0]
+    return local if job.failover == "available" else list(earlier)
 
 
 def find_jobs_run_out_of_order(
