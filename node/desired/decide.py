@@ -18,6 +18,7 @@ from msgspec import Struct, field, structs
 
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
+from edge.placement import slot_kinds
 from edge.trust import Refused
 from node.containers.replica import Hold, OtherRuns
 from node.desired import assigned, desired_replicas, update_order
@@ -150,10 +151,12 @@ def standby_replica(slot: str, term: int, policy: RollbackPolicy) -> ReplicaPlac
     """Return the replica to prepare for a takeover or a move.
 
     A refused revision is prepared too: a move with data waits for that, and the hub may then assign
-    a revision that this device is eligible for.
+    a revision that this device is eligible for. A replica that the revision lacks is not.
     """
     choice = choose_takeover(slot, term, policy)
-    return choice.place or choice.last_refused
+    place = choice.place or choice.last_refused
+    workload = policy.limits.workload(place) if place else None
+    return place if workload and slot_kinds.workload_has_replica(workload, slot) else None
 
 
 def _choose(

@@ -100,7 +100,8 @@ def _grouping(
     joinable: Collection[str],
 ) -> Grouping:
     ledger = site.agent.ledger
-    declared = list(units.declared_units(deployment, ledger.site_of(ledger.me) or ""))
+    placed = (*site.failover.planned, *site.agent.assigned)
+    declared = list(units.declared_units(deployment, ledger.site_of(ledger.me) or "", placed))
     specs = [*running, *_idle_units(declared, running, records)]
     replicated = {name for each in declared if each.settings for name in each.unit.volumes}
     mounted = {name for each in deployment.workloads for name in volumes.named_volumes(each)}

@@ -76,9 +76,15 @@ def local_units(deployments: Mapping[str, Deployment], slots: Iterable[str]) -> 
                 yield describe_unit(_unit(deployment, group), deployments)
 
 
-def declared_units(deployment: Deployment, site: str) -> Iterator[UnitSpec]:
-    """Yield the units that a deployment's single replicas form at a site, even if none runs."""
-    slots = []
+def declared_units(
+    deployment: Deployment, site: str, placed: Iterable[str] = ()
+) -> Iterator[UnitSpec]:
+    """Yield the units that a deployment's single replicas form at a site, even if none runs.
+
+    A replicated `together` group also has its ``placed`` replicas, which need the same data.
+    """
+    is_one_unit = deployment.together and any(each.replicate for each in deployment.workloads)
+    slots = [slot for slot in placed if is_one_unit and "@" not in slot]
     for workload in deployment.workloads:
         separator = slot_kinds.replica_id_separator(workload)
         if separator == "~":

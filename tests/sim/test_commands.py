@@ -8,9 +8,11 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.operator import DEPLOY_TIME
+from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from tests.sim.combined import edgectl
+from tests.sim.combined.facts import Facts
 
 pytestmark = pytest.mark.long
 SERVICE = {"image": "registry.example/app:1", "health": {"tcp": ":80", "every": "2s"}}
@@ -21,7 +23,7 @@ ROLLOUT = {"healthy_for": "3s"}
 @pytest.fixture
 def world() -> Iterator[Simulation]:
     simulation = Simulation(Scenario(seed=1, sites={"a": 3}, deployments={}, duration=0.0))
-    with edgectl.workstation(simulation, lambda _: None):
+    with edgectl.workstation(simulation, Facts(simulation).record):
         yield simulation.run(DEPLOY_TIME)
 
 
@@ -59,3 +61,22 @@ def test_job_whose_last_run_failed_keeps_its_revision_after_a_failover(world) ->
     (first,) = (each for each in world.run(70).container_runs if each.attempt)
     world.nodes[first.node].cut_power()
     assert [each.version for each in world.run(125).container_runs if each.attempt] == [2, 2]
+
+
+def test_group_does_not_start_empty_while_its_replicated_workload_is_stopped(world) -> None:
+    user = SERVICE | {"volumes": ["data:/data"]}
+    db = user | {"replicate": {"every": "10s", "failover_after": "0s"}}
+    assert deploy(world, {"db": db, "web": user | {"replicas": 2}}, together=True) == ExitCode.OK
+    owner = world.nodes[world.run(30).container_runs[0].node]
+    assert run(world, "stop shop/db --yes --timeout 60s") == ExitCode.OK
+    owner.cut_power()
+    assert not runner.check_safety(world.run(70))
+
+
+def test_standby_creates_no_replica_that_its_revision_lacks(world) -> None:
+    assert deploy(world, {"db": SERVICE}, together=True) == ExitCode.OK
+    scaled = {"db": SERVICE | {"replicas": 2}}
+    canary = ROLLOUT | {"strategy": "canary"}
+    assert deploy(world, scaled, together=True, rollout=canary) == ExitCode.OK
+    world.nodes[world.container_runs[0].node].cut_power()
+    assert not runner.check_safety(world.run(world.kernel.now + 15))
