@@ -352,6 +352,8 @@ def _replicas_on(
             row = _mark_unknown(row, "back online, but has not reported yet", "")
         elif device.scheduling == "drained" and slot in wanted:
             stuck = _takeover_problem(candidates[device.site], Slot(slot), device.name)
+            if not (stuck or row.reason or slot in view.placement.places):
+                stuck = "no other online device meets its placement rules"
             reason = f"no device can take it over: {stuck}" if stuck else row.reason
             row = structs.replace(row, reason=reason)
         yield row

@@ -7,11 +7,12 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.health.problems import Kind
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.combined import edgectl
+from tests.sim.combined import diagnosis, edgectl
 from tests.sim.combined.facts import Facts
 
 pytestmark = pytest.mark.long
@@ -80,3 +81,22 @@ def test_standby_creates_no_replica_that_its_revision_lacks(world) -> None:
     assert deploy(world, scaled, together=True, rollout=canary) == ExitCode.OK
     world.nodes[world.container_runs[0].node].cut_power()
     assert not runner.check_safety(world.run(world.kernel.now + 15))
+
+
+def test_drain_without_a_neighbour_reports_why_the_replica_stays(world) -> None:
+    assert run(world, "node label n1 role=db") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | {"require": {"role": "db"}}}) == ExitCode.OK
+    world.nodes["n2"].cut_power()
+    world.nodes["n3"].cut_power()
+    assert run(world, "node drain n1 --wait --timeout 60s") != ExitCode.OK
+    (problem,) = (e for e in diagnosis.current_problems() if e.kind is Kind.DRAIN_UNFINISHED)
+    assert problem.replicas[0].reason
+
+
+@pytest.mark.parametrize("settings", [{}, {"replicate": {"every": "10s", "failover_after": "0s"}}])
+def test_failover_to_the_target_is_not_a_move_with_data(world, settings) -> None:
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | {"volumes": ["data:/data"]} | settings}) == ExitCode.OK
+    assert run(world, "move shop/db.1 --to n2 --timeout 60s") == ExitCode.OK
+    world.run(world.kernel.now + 20).nodes["n2"].cut_power()
+    assert run(world, "move shop/db.1 --to n1 --timeout 60s") == ExitCode.ROLLOUT_FAILED

@@ -7,7 +7,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import drain_status
-from edge.ctl.waiting.moves import FleetRows, MoveTracker, format_problems
+from edge.ctl.waiting.moves import VOLUME_REPORT_TIMEOUT, FleetRows, MoveTracker, format_problems
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.names import deployment_of
 from edge.placement import replicated
@@ -17,8 +17,6 @@ from edge.trust import Ledger
 
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
-VOLUME_REPORT_TIMEOUT = 10.0
-"""Seconds for a device to report that it no longer has the volumes that it moved."""
 
 
 class Drain(Operation[FleetRows], kw_only=True):

@@ -6,12 +6,14 @@ from msgspec import Struct, field
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
-from edge.ctl.waiting.operation import Operation, Progress
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.model.replication import DataStatus
 from edge.text_utils import join_truncated
 
 REFUSAL_TIMEOUT = 10.0
 """Seconds to wait for a device to confirm a predicted refusal with its own reason."""
+VOLUME_REPORT_TIMEOUT = 10.0
+"""Seconds for a device to report that it no longer has the volumes that it moved."""
 STEP_MESSAGES = {
     "copying": "copying data from {node} to {target}",
     "stopping": "stopping on {node} to copy the last changes",
@@ -100,6 +102,18 @@ class MoveTracker(Struct, kw_only=True):
         nodes = rows.nodes if self.moving or self.unconfirmed else ()
         return self.review(nodes, rows.replicas, elapsed)
 
+    def sources_with_data(self, rows: FleetRows) -> list[str]:
+        """Return the source devices that have kept the data, as after a failover during a move."""
+        left = {row.data_left_on for row in rows.replicas if row.slot in self.moving}
+        originals = {
+            row.name
+            for row in rows.nodes
+            for data in row.data or ()
+            if data.role == "primary" and data.move != "handed-over"
+            if self.moving.intersection(data.slots)
+        }
+        return sorted(self.requests.keys() & (left | originals))
+
     def _may_succeed(self, status: DataStatus) -> bool:
         """Return whether a move is running, unless it looks for a target that cannot exist."""
         is_refused = any(e in self.staying and e not in self.unconfirmed for e in status.slots)
@@ -136,6 +150,7 @@ class Move(Operation[FleetRows], kw_only=True):
 
     name: str
     tracker: MoveTracker
+    _moved_at: float | None = None
 
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         moves = self.tracker.follow(rows, elapsed)
@@ -144,7 +159,15 @@ class Move(Operation[FleetRows], kw_only=True):
         if moves.problems:
             why = "; ".join(sorted(set(moves.problems.values())))
             return Progress("failed", f"cannot finish {self.name}: {why}")
-        return Progress("done")
+        sources = self.tracker.sources_with_data(rows)
+        if not sources:
+            return Progress("done")
+        if self._moved_at is None:
+            self._moved_at = elapsed
+        if elapsed < self._moved_at + VOLUME_REPORT_TIMEOUT:
+            return Progress("running", overtime=DEFAULT_TIMEOUT)
+        why = f"it runs there, but {join_truncated(sources)} has not reported handing over the data"
+        return Progress("failed", f"cannot finish {self.name}: {why}; see `edgectl volumes`")
 
     @property
     def subject(self) -> str:
