@@ -47,7 +47,9 @@ class RegressionMonitor:
         if signed_at(newest) > since:
             return None
         runs = [each for each in facts.runs(newest.name) if each.attempt is None]
-        has_failed = any(e.version == newest.version and is_bad(facts.workload(e)) for e in runs)
+        bad = (e for e in runs if e.version == newest.version and is_bad(facts.workload(e)))
+        # A power cut may end a container before its revision has failed. The rollout then goes on.
+        has_failed = any(e.is_running or e.was_stopped or e.exit_code is not None for e in bad)
         revision = facts.fallback(newest) if has_failed else newest
         if revision is None or (revision is newest and not self._has_finished_jobs(newest, since)):
             return None
