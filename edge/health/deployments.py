@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.health import jobs, replicas
@@ -100,10 +101,11 @@ def _outage_advice(rows: FleetRows, row: ReplicaRow) -> str:
     name = row.deployment
     is_rolled_back = any(e.name == name and e.phase in ROLLBACK_PHASES for e in rows.rollouts)
     has_data = any(map(named_volumes, rows.ledger.deployments[name].workloads))
-    if is_rolled_back and has_data and row.state != "unknown":
+    has_other_cause = row.state == "unknown" or conditions.find(row, conditions.ROTATION)
+    if is_rolled_back and has_data and not has_other_cause:
         return (
-            "the revision that was rolled back may have changed the data;"
-            f" `edgectl rollout status {name}` shows how to restore it"
+            f"check `edgectl logs {name}`; only if the revision that was rolled back has damaged"
+            f" the data, restore it as `edgectl rollout status {name}` shows"
         )
     return f"edgectl ps {name}"
 

@@ -207,7 +207,9 @@ class SimDriver(OptionalService):
         return OrderResult(snapshot=copy.snapshot, taken_at=self.local_time(copy.taken_at))
 
     def _take_points(self, copy: SimCopy, new: Snapshot) -> None:
-        for point in restore_points.due_points(copy.snapshot, new) if copy.snapshot else ():
+        if copy.snapshot is None:
+            return
+        for point in restore_points.due_points(copy.snapshot, new):
             name = f"{point.id} {new.unit.key}"
             kept = SimCopy(files=dict(copy.files), taken_at=copy.taken_at, point=point)
             self.context.storage.points[name] = kept

@@ -1,7 +1,9 @@
 import pytest
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.alerts import AlertRow
+from edge.api.conditions import condition_rows
 from edge.api.deployments import RolloutRow, UnitRow, UnplacedRow
 from edge.api.hub import Event
 from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
@@ -186,6 +188,10 @@ def test_an_outage_after_a_rollback_points_to_the_restore_point(phase, volumes):
     )
     (outage,) = (each for each in find_problems(rows) if each.kind is Kind.WORKLOAD_DOWN)
     assert ("rollout status web" in outage.advice) == bool(volumes and phase != "done")
+    bad_secret = condition_rows((conditions.create(conditions.ROTATION, "failed"),))
+    rows = replace(rows, replicas=[replace(REPLICA, healthy=False, conditions=bad_secret)])
+    (outage,) = (each for each in find_problems(rows) if each.kind is Kind.WORKLOAD_DOWN)
+    assert "rollout status" not in outage.advice
 
 
 @pytest.mark.parametrize("is_replicated", [False, True])
