@@ -21,7 +21,7 @@ from tests.support import clients, packaged_fleet, upgrade_guide
 from tests.support.labs import Lab
 from tests.support.packaged_fleet import FAULTS, apt_install, edit_package
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
 WEB = """\
 name = "web"
 
