@@ -62,8 +62,23 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     # Wherever a rollout halts, the replicas of both revisions must run one of them.
     old = {each.subject: each.causes for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
+    common -= set(_blue_green_pairs(facts, newest, fallback))
     down = (each for each in gaps if each.subject in common)
     return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
+
+
+def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) -> Iterator[str]:
+    """Yield the replicas whose old revision serves beside the new one until the promotion."""
+    assert newest.rollout is not None
+    is_promoted = "promote" in facts.controls[newest.name, newest.version]
+    if newest.rollout.strategy != "blue-green" or is_promoted:
+        return
+    for slot, workload in facts.slots(fallback):
+        runs = [each for each in facts.running() if each.slot == slot]
+        blue = [each for each in runs if each.version != newest.version]
+        is_pair = len(runs) == 2 and runs[0].node == runs[1].node
+        if is_pair and not _service_gap(facts, workload, blue):
+            yield slot
 
 
 def _was_interrupted(facts: Facts, since: float) -> bool:
