@@ -26,6 +26,14 @@ PLANTED = {
     "The layers of node": ("node/containers/vault.py", "import node.failover.claims"),
     "The layers of hub": ("hub/fleet/devices.py", "import hub.store.state"),
     "The layers of edgectl": ("edge/ctl/output/progress_bar.py", "import edge.ctl.fleet.fleet"),
+    "A step of a deploy imports only the steps before it": (
+        "edge/ctl/deploy/loading/images.py",
+        "import edge.ctl.deploy.submission",
+    ),
+    "Only commands and the output layer print and prompt": (
+        "edge/ctl/deploy/pipeline.py",
+        "import edge.ctl.output.terminal",
+    ),
     "Each library is imported only by its adapters": ("edge/topics.py", "import nacl"),
 }
 
