@@ -34,8 +34,9 @@ class Progress(Struct, frozen=True):
 
 
 class Operation(Struct, Generic[Rows], kw_only=True):
-    """A request to the fleet, with the rules for its success.
+    """The base class of a request to the fleet, with the rules for its success.
 
+    A subclass implements `progress` and `subject`.
     It does no I/O and reads no clock. It may remember earlier rows, so it serves only one wait.
     """
 
