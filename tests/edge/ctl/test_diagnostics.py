@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import conditions
+from edge import conditions, legacy_status
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubStorage
-from edge.api.nodes import FactsRow, NodeRow, ReplicaRow
+from edge.api.nodes import FactsRow, NodeRow, ReplicaRow, Replicas
 from edge.ctl import diagnostics
 from edge.health import FleetRows
 from edge.model import MIB
@@ -247,8 +247,9 @@ def test_uses_the_command_in_a_replicas_conditions_as_advice():
     assert result.advice == "edgectl registry login quay.io"
 
 
-def test_uses_the_command_that_a_replicas_error_quotes_as_advice():
-    (result,) = issues(replicas=(replica(reason="denied; run `edgectl registry login quay.io`"),))
+def test_uses_the_command_that_an_older_releases_error_quotes_as_advice():
+    row = replica(reason="denied; run `edgectl registry login quay.io`")
+    (result,) = issues(replicas=legacy_status.translate_replicas(Replicas(replicas=(row,))))
     assert result.advice == "edgectl registry login quay.io"
 
 

@@ -30,5 +30,6 @@ def test_only_the_image_of_an_accessible_workload_is_looked_up(tmp_path, image_i
         ),
         may_access=lambda target: target.deployment == "red",
     )
+    stream = SimpleNamespace(send=lambda _data: pytest.fail("nothing may be sent"))
     with pytest.raises(error):
-        asyncio.run(image_handler.send_image(call, None))
+        asyncio.run(image_handler.send_image(call, stream))

@@ -14,6 +14,7 @@ from edge.blobs.image_index import ImageIndex, sha256_digest
 from edge.ctl.build import local_images
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.home.contexts import Context
+from edge.ctl.output import terminal
 from edge.ctl.release.image_lookup import ReleaseImages
 from edge.errors import ImageError
 
@@ -100,6 +101,6 @@ def test_each_platform_of_a_multi_platform_image_is_found(tmp_path, monkeypatch)
     docker.chmod(0o755)
     monkeypatch.setenv("EDGE_BUILDER", str(docker))
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
-    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor="")))
+    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor=""), ui=terminal))
     image = lookup.from_engine(manifest.reference("localhost/a:1"), ["localhost/a:1"])
     assert [each.architecture for each in image.platforms] == ["amd64", "arm64"]
