@@ -10,7 +10,7 @@ from importlib.util import find_spec
 TUTTI_PACKAGES = ("edge", "hub", "netmesh", "node")
 """Tutti's own top-level packages."""
 MODULES_BY_PIP_EXTRA = {
-    "cli": ("click", "cryptography", "sqlalchemy", "tomli", "yaml"),
+    "cli": ("click", "cryptography", "paho", "sqlalchemy", "tomli", "yaml"),
     "hub": (
         *("alembic", "cryptography", "jinja2", "paho", "sqlalchemy", "starlette"),
         *("uvicorn", "zeroconf"),
