@@ -86,7 +86,15 @@ class MeshView(Struct, frozen=True, kw_only=True):
     @property
     def reachable_count(self) -> int:
         """Return how many peers are alive and not suspected to be down."""
-        return 0 if self.is_isolated else sum(e.state == "alive" for e in self.peers.values())
+        return 0 if self.is_isolated else len(self.alive_devices)
+
+    @property
+    def alive_devices(self) -> frozenset[str]:
+        return frozenset(device for device, peer in self.peers.items() if peer.state == "alive")
+
+    def gossip_body(self, device: str, key: str) -> bytes:
+        """Return the body of a peer's gossip entry, or b"" if it has none."""
+        return self.gossip.get(device, {}).get(key, b"")
 
 
 def compare_with_half(states: Iterable[PeerState]) -> int:
