@@ -5,6 +5,7 @@ back, or is lost if the connection times out first. The broker then publishes th
 client's last will.
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -159,15 +160,10 @@ class SimBroker:
 
 @lru_cache(maxsize=4096)
 def _is_subscribed(patterns: tuple[str, ...], topic: str) -> bool:
-    for pattern in patterns:
-        if pattern == topic:
-            return True
-        head, plus, tail = pattern.partition("+")
-        if plus and topic.startswith(head):
-            rest = topic[len(head) :].partition("/")[2]
-            is_below = tail.endswith("/#") and f"/{rest}".startswith(tail[:-1])
-            if tail == f"/{rest}" or (is_below and rest):
-                return True
-        if pattern.endswith("/#") and not plus and topic.startswith(pattern[:-1]):
-            return True
-    return False
+    wildcards = (each for each in patterns if "+" in each or "#" in each)
+    return topic in patterns or any(re.fullmatch(_filter_regex(e), topic) for e in wildcards)
+
+
+def _filter_regex(pattern: str) -> str:
+    """Translate the wildcards of an MQTT topic filter."""
+    return re.escape(pattern).replace(r"\+", "[^/]*").replace(r"/\#", "(/.*)?")
