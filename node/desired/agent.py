@@ -15,7 +15,7 @@ from typing import Unpack
 from msgspec.structs import replace
 
 from edge import documents
-from edge.errors import EdgeError, StoreError
+from edge.errors import StoreError
 from edge.events.details import DeviceEventFields
 from edge.model import Facts, ReplicaPlace
 from edge.names import Slot, deployment_of
@@ -225,7 +225,7 @@ class Agent:
         """Return this device's site, labels and scheduling state, without failover decisions."""
         cached = self._status_cache
         ledger = self.ledger
-        if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
+        if cached is None or cached[:2] != (ledger.revision, self.facts):
             me = self.device.identity.device
             name = self.device.name
             status = assigned.device_status(ledger, me, name, self.facts)
@@ -311,13 +311,16 @@ class Agent:
     def is_update_ready(self, slot: str, version: int) -> bool:
         """Return whether the image and secrets of a replica's next revision are on this device."""
         updates = (e for e in self.standby_replicas() if (e.slot, e.version) == (slot, version))
-        return all(self._has_image(each) and not each.waits_for for each in updates)
+        return all(map(self._could_start, updates))
 
     def could_start_replicas(self, slots: Iterable[str]) -> bool:
         """Return whether assigned or standby replicas have their images and secrets here."""
         standbys = {str(each.slot): each for each in self.standby_replicas()}
         replicas = (self.replica(slot) or standbys.get(slot) for slot in slots)
-        return all(each and self._has_image(each) and not each.waits_for for each in replicas)
+        return all(each and self._could_start(each) for each in replicas)
+
+    def _could_start(self, replica: Replica) -> bool:
+        return self._has_image(replica) and not replica.waits_for
 
     def _has_image(self, replica: Replica) -> bool:
         return self.observed.has_images(replica, self.facts.architecture)
@@ -413,12 +416,6 @@ class Agent:
         places = (*self.assigned.values(), *self.rollback_targets())
         used = [(each.deployment, each.version) for each in places]
         newest = self.ledger.deployments
-        read = self._read_revision
+        read = self.rollouts.read_revision
         self.revisions = desired_replicas.load_revisions(newest, used, self.revisions, read)
         self._clear_cache()
-
-    def _read_revision(self, name: str, version: int) -> documents.Deployment | None:
-        try:
-            return self.device.store.deployment(name, version)
-        except EdgeError:
-            return None

@@ -62,8 +62,7 @@ def _newest_first(ledger: Ledger) -> list[str]:
 
 
 def _referenced_deployments(ledger: Ledger) -> Iterator[str]:
-    if ledger.assignment is not None:
-        yield from (each.deployment for each in ledger.assignment.replicas)
+    yield from (each.deployment for each in ledger.assigned_replicas)
     if (plan := ledger.plan) is not None:
         yield from (deployment_of(each.slot) for each in plan.slots)
         for gateway in plan.doors:

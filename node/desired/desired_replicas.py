@@ -39,7 +39,7 @@ def build_replicas(
     result = []
     for place in sorted(places, key=lambda each: each.slot):
         deployment = revisions.get((place.deployment, place.version))
-        workload = workload_of_replica(place, deployment) if deployment else None
+        workload = workload_of_replica(place, deployment)
         if deployment is None or workload is None:
             continue
         holds = _secret_holds(secret_names(place.deployment, workload), secret_versions)
@@ -101,7 +101,7 @@ def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]
 def substitute_labels(replicas: Iterable[Replica], status: DeviceStatus) -> tuple[Replica, ...]:
     """Replace label placeholders in the replicas with this device's values."""
     own = {substitution.SITE_LABEL: status.site, substitution.NODE_LABEL: status.name}
-    labels = {**dict(status.labels), **own}
+    labels = {**status.labels, **own}
     return tuple(_with_labels(each, labels) if each.workload.values else each for each in replicas)
 
 
@@ -190,7 +190,7 @@ def stops_for_image_volumes(place: ReplicaPlace, revisions: DeploymentsByRevisio
 def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:
     """Return whether a rollout starts the new replica before stopping the old one."""
     deployment = revisions.get((place.deployment, place.version))
-    workload = workload_of_replica(place, deployment) if deployment else None
+    workload = workload_of_replica(place, deployment)
     if deployment is None or deployment.rollout is None or workload is None:
         return False
     return not order.clash(workload, deployment.rollout)

@@ -37,6 +37,11 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
         return (self.workload, *(each.workload for each in self.co_located))
 
     @property
+    def is_strict(self) -> bool:
+        """Return whether the replica may only run under a lease."""
+        return self.workload.failover == "strict"
+
+    @property
     def is_replicated(self) -> bool:
         """Return whether the replica's data is replicated, alone or with co-located ones."""
         return any(each.replicate for each in self.workloads)

@@ -48,7 +48,7 @@ def _awaited_workloads(
     new: Deployment, name: str, old: Workload | None
 ) -> list[tuple[Workload, Condition]]:
     """Return the workloads that must be ready before a workload is updated from ``old``."""
-    workloads = {each.name: each for each in new.workloads}
+    workloads = new.workloads_by_name
     own = workloads.get(name)
     if own is None or old is None or dependencies.is_run_once_job(name, workloads):
         return []

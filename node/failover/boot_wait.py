@@ -10,10 +10,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.names import Slot
-from edge.placement import colocation, data_moves, volumes
+from edge.placement import colocation, volumes
 from edge.runs import dependencies
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.site_config import MovableReplica
+from node.failover.conflicts import is_drained_without_data
 from node.failover.models import FailoverInput
 from node.failover.owners import OwnershipTable
 
@@ -52,18 +53,11 @@ def waiting_replicas(
             continue
         # `copy_holders` also has the jobs that share a replicated volume.
         is_replicated = replica.is_replicated or slot in inputs.copy_holders
-        if is_replicated or _is_drained_without_data(inputs, owner, replica):
+        if is_replicated or is_drained_without_data(inputs, owner, slot):
             continue
         if _has_data(replica, with_image_volumes) or _has_run_once_job(replica):
             waiting[slot] = owner
     return waiting
-
-
-def _is_drained_without_data(inputs: FailoverInput, owner: str, replica: MovableReplica) -> bool:
-    node = inputs.nodes.get(owner)
-    if node is None or node.scheduling != "drained":
-        return False
-    return not data_moves.drain_moves_data(node.scheduling, node.labels, replica.workloads)
 
 
 def _has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:

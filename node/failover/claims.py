@@ -89,6 +89,11 @@ def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
     )
 
 
+def read_claim(view: MeshView, device: str, slot: str) -> OwnershipClaim | None:
+    """Return a peer's gossiped claim to run a replica, if it has one."""
+    return decode(device, slot, view.gossip_body(device, slot))
+
+
 OWNERSHIP_CLAIM_TOMBSTONE = b""
 
 
@@ -105,7 +110,7 @@ class ReplicaOwnershipAnnouncer(Struct):
 
         An empty body (`OWNERSHIP_CLAIM_TOMBSTONE`) withdraws an announcement.
         """
-        alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
+        alive = view.alive_devices
         has_new_peer = bool(alive - self._recipients)
         gone = dict.fromkeys(sorted(self._sent.keys() - current.keys()), OWNERSHIP_CLAIM_TOMBSTONE)
         # Ignore the running time, which is the only field that changes constantly.

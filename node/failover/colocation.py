@@ -32,8 +32,8 @@ def run_grouped_failover(
         return failover.step(inputs, now)
     ownership = failover.ownership
     others = frozenset(slot for slots in groups.values() for slot in slots[1:])
-    versions = _only(ownership.versions, others)
-    ended = _only(ownership.ended, others)
+    versions = {slot: each for slot, each in ownership.versions.items() if slot in others}
+    ended = ownership.finished_runs(others)
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
@@ -111,7 +111,7 @@ def copy_result_to_group_members(
         outcome,
         owned=places,
         versions=ownership.last_revisions((*places, *standby), inputs.versions),
-        ended={slot: ownership.ended[slot] for slot in places if slot in ownership.ended},
+        ended=ownership.finished_runs(places),
         waits=_expand(outcome.waits, groups),
         unschedulable=_expand(outcome.unschedulable, groups),
         standby=standby,
@@ -148,10 +148,6 @@ def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
 def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -> dict[str, bytes]:
     members = ((first, slot) for first, slots in groups.items() for slot in reversed(slots))
     return {first: entries[slot] for first, slot in members if slot in entries}
-
-
-def _only(values: Mapping[Slot, ValueT], slots: frozenset[Slot]) -> dict[Slot, ValueT]:
-    return {slot: each for slot, each in values.items() if slot in slots}
 
 
 def _only_first(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:

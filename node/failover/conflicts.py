@@ -35,7 +35,7 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
-from edge.placement import locality
+from edge.placement import data_moves, locality
 from node.failover import claims
 from node.failover.claims import OwnershipClaim
 from node.failover.models import FailoverEvent, FailoverInput
@@ -174,7 +174,7 @@ class ConflictResolver(Struct, kw_only=True):
         if owner is None or owner.device not in peers or len(reachable) != 1:
             return []
         (device,) = reachable
-        is_strict = self.snapshot.movable[slot].workload.failover == "strict"
+        is_strict = self.snapshot.movable[slot].is_strict
         is_planned = self.snapshot.planned.get(slot) == (owner.device, owner.term)
         changed_at = max(peers[device].since, peers[owner.device].since)
         is_settled = self.now - changed_at >= TAKEOVER_RACE_WINDOW
@@ -192,7 +192,7 @@ class ConflictResolver(Struct, kw_only=True):
         replica up.
         """
         peer = self.snapshot.view.peers.get(owner)
-        if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
+        if not self.snapshot.movable[slot].is_strict or peer is None:
             return False
         is_silent = all(each.device != owner for each in self.claimed[slot])
         is_reachable = peer.state == "alive" and self.now - peer.since >= TAKEOVER_RACE_WINDOW
@@ -224,7 +224,7 @@ class ConflictResolver(Struct, kw_only=True):
         if slot in self.leased:
             return self._outbid(slot, rivals)
         movable = self.snapshot.movable[slot]
-        if movable.workload.failover == "strict":
+        if movable.is_strict:
             return self._yield(slot, max(rivals, key=_by_term), "that device holds the lease")
         self._note_race(slot, rivals)
         stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
@@ -378,6 +378,15 @@ def is_drained(snapshot: FailoverInput, device: str) -> bool:
     """Return whether an operator has drained a device."""
     node = snapshot.nodes.get(device)
     return node is not None and node.scheduling == "drained"
+
+
+def is_drained_without_data(snapshot: FailoverInput, device: str, slot: Slot) -> bool:
+    """Return whether a device is drained, and a replica leaves it without moving its data."""
+    if not is_drained(snapshot, device):
+        return False
+    node = snapshot.nodes[device]
+    group = snapshot.movable[slot].workloads
+    return not data_moves.drain_moves_data(node.scheduling, node.labels, group)
 
 
 def _by_term(claim: OwnershipClaim) -> tuple[int, str]:

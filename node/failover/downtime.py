@@ -66,7 +66,7 @@ class DowntimeTimers(Struct, frozen=True):
 
 def read_gossip(view: MeshView, device: str) -> GossipBody:
     """Return a neighbour's gossip entry; an empty one if it is missing or malformed."""
-    body = view.gossip.get(device, {}).get(DOWNTIME_GOSSIP_KEY, b"")
+    body = view.gossip_body(device, DOWNTIME_GOSSIP_KEY)
     return decoding.try_decode(body, GossipBody, codec=decoding.MSGPACK) or GossipBody()
 
 
@@ -106,7 +106,7 @@ class DowntimeTracker(Struct, kw_only=True):
     def acknowledged_by(self, view: MeshView) -> frozenset[str]:
         """Return the reachable neighbours that have seen this device's notice."""
         own = self.active.get(self.me)
-        alive = (device for device, peer in view.peers.items() if peer.state == "alive")
+        alive = view.alive_devices
         return frozenset(each for each in alive if own and own.id in read_gossip(view, each).acks)
 
     def update(self, view: MeshView, now: float, *, are_replicas_healthy: bool) -> None:
@@ -124,9 +124,10 @@ class DowntimeTracker(Struct, kw_only=True):
                 self._respread_until = now + RESPREAD_PERIOD
         for device, notice in notices.items():
             timer = self.timers.deadlines.get(device)
-            is_known = timer is not None and timer[0] == notice.id
-            deadlines[device] = timer if timer and is_known else (notice.id, now + notice.seconds)
-            if now >= deadlines[device][1]:
+            if timer is None or timer[0] != notice.id:
+                timer = (notice.id, now + notice.seconds)
+            deadlines[device] = timer
+            if now >= timer[1]:
                 notices[device] = replace(notice, seconds=0.0)
         self.saved = replace(self.saved, notices=notices)
         self.timers = replace(self.timers, deadlines=deadlines)

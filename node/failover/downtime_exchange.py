@@ -15,7 +15,7 @@ from node.failover.downtime import DowntimeTimers, DowntimeTracker, SavedDowntim
 from node.failover.models import DOWNTIME_GOSSIP_KEY, FailoverInput
 from node.failover.state_machine import NEVER_SEEN_PEER_TIMEOUT, FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, FailoverStore
-from node.failover.update_permits import GossipSender
+from node.failover.update_permits import GossipPublisher, GossipSender
 
 NOTICES_FILE = StateFile(DOWNTIME_FILE_NAME, SavedDowntime, on_damage="ignore")
 TIMERS_FILE = StateFile("downtime-timers.json", DowntimeTimers, on_damage="ignore")
@@ -31,7 +31,7 @@ class DowntimeExchange:
     ) -> None:
         """Restore the saved notices."""
         self._agent = agent
-        self._mesh = mesh
+        self._gossip = GossipPublisher(mesh)
         self._store = store
         self._failover = failover
         self.tracker = DowntimeTracker(
@@ -42,7 +42,6 @@ class DowntimeExchange:
         self.inputs = FailoverInput(view=MeshView(at=NEVER_TIMESTAMP), movable={}, nodes={})
         """The input of the last failover step."""
         self._written = (self.tracker.saved, self.tracker.timers)
-        self._announced = b""
         self._writes = TokenBucket(WRITE_RATE_LIMIT)
         if self.tracker.saved.purpose == "reboot" and self.tracker.timers.has_begun_this_boot:
             self.tracker.end()  # only the daemon has restarted, and the operator's call is lost
@@ -66,13 +65,7 @@ class DowntimeExchange:
                 self._store.disk.save(NOTICES_FILE, saved if saved.notices else None)
             except StoreError as error:
                 self._agent.emit_event("failed", "store", str(error))
-        body = self.tracker.gossip
-        before = self._announced
-        self._announced = body
-        if body and body != before:
-            self._mesh.announce(DOWNTIME_GOSSIP_KEY, body)
-        elif before and not body:
-            self._mesh.withdraw(DOWNTIME_GOSSIP_KEY)
+        self._gossip.publish({DOWNTIME_GOSSIP_KEY: self.tracker.gossip})
 
     def stopping(self, owned: Collection[Slot]) -> frozenset[str]:
         """Return the replicas to stop before the reboot.

@@ -45,7 +45,7 @@ def find_takers(
 
     A group of co-located replicas is represented by its first.
     """
-    owners = {slot: owner.device for slot, owner in ownership.owners.items()}
+    owners = ownership.owner_device_ids()
     loads = takeover_order.loads_by_device(owners, inputs.movable)
     groups = find_colocation_groups(inputs.movable).values()
     skipped = inputs.held.union(*(slots[1:] for slots in groups))
@@ -73,11 +73,10 @@ def offers(
 
 def respread_offers(inputs: FailoverInput, ownership: OwnershipTable, me: str) -> frozenset[Slot]:
     """Return the replicas that this device took over, and whose move would even out a workload."""
-    alive = (device for device, peer in inputs.view.peers.items() if peer.state == "alive")
     counts = Counter((spread_group(slot), e.device) for slot, e in ownership.owners.items())
     return _one_per_workload(
         slot
-        for slot, taker in find_takers(inputs, ownership, me, alive).items()
+        for slot, taker in find_takers(inputs, ownership, me, inputs.view.alive_devices).items()
         if (group := spread_group(slot)) and counts[group, me] > counts[group, taker] + 1
         if ownership.owners[slot].original and not has_data(inputs.movable[slot])
         if inputs.movable[slot].workload.run is None

@@ -89,7 +89,7 @@ def _updated_history(
 ) -> ReplicaHistory:
     owner = ownership.owner_device_id(slot)
     new = replace(old, ended=ownership.ended.get(slot, old.ended))
-    if claim := claims.decode(owner, slot, inputs.view.gossip.get(owner, {}).get(slot, b"")):
+    if claim := claims.read_claim(inputs.view, owner, slot):
         announced = _read_gossip(inputs, owner, slot)
         # An owner that is still starting has not listed its containers and runs yet.
         earlier = NO_HISTORY if claim.is_healthy else old
@@ -127,7 +127,7 @@ def _is_missing(inputs: FailoverInput, device: str) -> bool:
 
 
 def _read_gossip(inputs: FailoverInput, device: str, slot: Slot) -> ReplicaHistory:
-    if body := inputs.view.gossip.get(device, {}).get(_gossip_key(slot)):
+    if body := inputs.view.gossip_body(device, _gossip_key(slot)):
         return decoding.try_decode(body, ReplicaHistory, codec=decoding.MSGPACK) or NO_HISTORY
     return NO_HISTORY
 

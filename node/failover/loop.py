@@ -41,7 +41,12 @@ from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
-from node.failover.update_permits import GossipSender, PermitExchangeInput, UpdatePermitExchange
+from node.failover.update_permits import (
+    GossipPublisher,
+    GossipSender,
+    PermitExchangeInput,
+    UpdatePermitExchange,
+)
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import OutgoingLeaseMessage
@@ -132,7 +137,7 @@ class FailoverLoop:
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
-    _faults: podman_faults.PodmanFaultAnnouncer = field(init=False)
+    _faults: GossipPublisher = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
     _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
@@ -160,10 +165,10 @@ class FailoverLoop:
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._power_cuts = PowerCutGuard(self.agent, self.mesh, self.store, self.failover)
-        self._moving = MovingData(me=me, mesh=self.mesh)
+        self._moving = MovingData(me=me, gossip=GossipPublisher(self.mesh))
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
-        self._faults = podman_faults.PodmanFaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
+        self._faults = GossipPublisher(self.mesh)
         if (promises := self.store.read_lease_votes()) is None:
             voter.suspend_voting(now)  # the promises made since boot are unknown
         else:
@@ -249,7 +254,8 @@ class FailoverLoop:
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
             self.request_report()
-        self._faults.update(self.agent.facts.trouble)
+        fault = podman_faults.encode(self.agent.facts.trouble)
+        self._faults.publish({podman_faults.GOSSIP_KEY: fault})
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
             self.request_report()
         before = self.failover.ownership.copy()
@@ -359,7 +365,7 @@ class FailoverLoop:
     def replica_requires_lease(self, slot: Slot) -> bool:
         """Return whether a replica may only run under a lease."""
         movable = self.site_config.find_movable_replica(slot)
-        return movable is not None and movable.workload.failover == "strict"
+        return movable is not None and movable.is_strict
 
     def _lease_of(self, slot: Slot) -> Lease:
         held = self.failover.leasing.held_leases(self.clock()).get(slot)
@@ -527,7 +533,7 @@ class FailoverLoop:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
         messages = [*self._permit_inbox]
         self._permit_inbox.clear()
-        owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
+        owners = self.failover.ownership.owner_device_ids()
         inputs = PermitExchangeInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
@@ -590,15 +596,12 @@ class FailoverLoop:
 
     def _restore_leases(self) -> None:
         """Restore the leases of running containers from the lease watchdog's files."""
-        restored: list[Lease] = []
-        lengths: dict[Slot, float] = {}
         for slot, guarded in self.leases.read_all().items():
             movable = self.site_config.find_movable_replica(slot)
             owner = self.failover.ownership.owners.get(slot)
             if movable is None or owner is None or owner.device != self.failover.me:
                 continue
             until = guarded.deadline + protocol.KILL_BEFORE_EXPIRY_SECONDS
-            restored.append(Lease(slot=slot, term=owner.term, until=until))
-            lengths[slot] = movable.workload.lease
+            lease = Lease(slot=slot, term=owner.term, until=until)
+            self.failover.leasing.restore(lease, movable.workload.lease)
             self._guarded[slot] = (guarded.pidfile, guarded.container, guarded.deadline)
-        self.failover.leasing.restore(restored, lengths)

@@ -104,7 +104,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         """
         node = self.nodes.get(me)
         movable = self.movable.get(slot)
-        if node is None or movable is None or movable.workload.failover == "strict":
+        if node is None or movable is None or movable.is_strict:
             return False
         return bool(node.trouble) and not self.local_state(slot).is_healthy
 

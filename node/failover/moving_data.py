@@ -13,22 +13,21 @@ from edge.names import Slot
 from edge.placement import volumes
 from node.failover.models import FailoverInput, replica_hash
 from node.failover.owners import OwnershipTable
-from node.failover.update_permits import GossipSender
+from node.failover.update_permits import GossipPublisher
 
 
 class MovingData(Struct, kw_only=True):
     """Announces this device's part in moves, and applies the neighbours' announcements."""
 
     me: str
-    mesh: GossipSender
-    _announced: frozenset[Slot] = frozenset()
+    gossip: GossipPublisher
 
     def step(
         self, inputs: FailoverInput, ownership: OwnershipTable, stored: Collection[str]
     ) -> FailoverInput:
         """Limit the takeover of moving replicas; ``stored`` is `DataDecision.stored`."""
         plain = [slot for slot, each in inputs.movable.items() if not each.is_replicated]
-        self._announce(frozenset(slot for slot in plain if slot in stored))
+        self.gossip.publish({_gossip_key(slot): b"1" for slot in plain if slot in stored})
         holders = {
             slot: devices
             for slot in plain
@@ -36,21 +35,14 @@ class MovingData(Struct, kw_only=True):
         }
         return replace(inputs, copy_holders={**holders, **inputs.copy_holders})
 
-    def _announce(self, slots: frozenset[Slot]) -> None:
-        for slot in sorted(self._announced - slots):
-            self.mesh.withdraw(_gossip_key(slot))
-        for slot in sorted(slots - self._announced):
-            self.mesh.announce(_gossip_key(slot), b"1")
-        self._announced = slots
-
     def _other_holders(self, inputs: FailoverInput, slot: Slot, owner: str) -> tuple[str, ...]:
         key = _gossip_key(slot)
         holders = {
             device
             for device, peer in inputs.view.peers.items()
-            if peer.is_reachable and inputs.view.gossip.get(device, {}).get(key)
+            if peer.is_reachable and inputs.view.gossip_body(device, key)
         }
-        if slot in self._announced:
+        if key in self.gossip.entries:
             holders.add(self.me)
         involved = (inputs.nodes[each] for each in (*holders, owner) if each in inputs.nodes)
         if any(map(volumes.may_leave_data_behind, involved)):

@@ -78,6 +78,10 @@ class OwnershipTable(Struct):
         revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
+    def finished_runs(self, slots: Iterable[Slot]) -> dict[Slot, int]:
+        """Return the last finished run of each of these jobs that has one."""
+        return {slot: self.ended[slot] for slot in slots if slot in self.ended}
+
     def current_term(self, slot: Slot) -> int:
         """Return a replica's highest known takeover counter, or 0 if it never had an owner."""
         owner = self.owners.get(slot)
@@ -87,6 +91,10 @@ class OwnershipTable(Struct):
         """Return the id of the device that owns a replica, or "" if none does."""
         owner = self.owners.get(slot)
         return owner.device if owner else ""
+
+    def owner_device_ids(self) -> dict[Slot, str]:
+        """Return `owner_device_id` for every recorded replica."""
+        return {slot: owner.device for slot, owner in self.owners.items()}
 
     def update_owner(self, slot: Slot, device: str, term: int) -> bool:
         """Record a replica's new owner if its takeover counter is higher; else return False."""
@@ -142,8 +150,7 @@ class OwnershipTable(Struct):
 
     def prune_removed_replicas(self, slots: Iterable[Slot]) -> None:
         """Forget replicas that no deployment has any more."""
-        wanted = set(slots)
-        for slot in [each for each in self.owners if each not in wanted]:
+        for slot in self.owners.keys() - set(slots):
             del self.owners[slot]
             self.versions.pop(slot, None)
             self.ended.pop(slot, None)

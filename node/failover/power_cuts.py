@@ -15,7 +15,7 @@ from node.failover.history import HistoryTracker, ReplicaHistory
 from node.failover.models import FailoverInput, FailoverOutcome
 from node.failover.state_machine import STARTUP_WAIT, FailoverStateMachine
 from node.failover.state_store import FailoverStore
-from node.failover.update_permits import GossipSender
+from node.failover.update_permits import GossipPublisher, GossipSender
 
 HISTORY_FILE = StateFile(
     "replica-history.json", dict[Slot, ReplicaHistory], on_damage="raise", order="deterministic"
@@ -35,12 +35,11 @@ class PowerCutGuard:
     ) -> None:
         """Restore the history, and the record of this boot if only the daemon has restarted."""
         self._agent = agent
-        self._mesh = mesh
+        self._gossip = GossipPublisher(mesh)
         self._store = store
         self._failover = failover
         self._written = self._read_history()
         self._writes = TokenBucket(WRITE_RATE_LIMIT)
-        self._announced: dict[str, bytes] = {}
         self.history = HistoryTracker(known=self._written, durable=self._written)
         failover.ownership.ended |= {s: e.ended for s, e in self._written.items() if e.ended}
         self.waiting: dict[Slot, str] = {}
@@ -74,11 +73,7 @@ class PowerCutGuard:
         entries = self.history.own_gossip(outcome.owned, self._agent.observed)
         if now >= self._failover.started_at + STARTUP_WAIT:  # at first, all neighbours are missing
             entries |= self.history.shared_gossip(inputs, ownership)
-        for key in sorted(self._announced.keys() - entries.keys()):
-            self._mesh.withdraw(key)
-        for key, body in sorted(entries.items() - self._announced.items()):
-            self._mesh.announce(key, body)
-        self._announced = entries
+        self._gossip.publish(entries)
 
     def _set_boot_record(self, boot: BootRecord) -> None:
         self._boot = boot

@@ -11,7 +11,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from edge.names import Slot
-from edge.placement import Load, data_moves
+from edge.placement import Load
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim
@@ -112,20 +112,19 @@ class FailoverStateMachine:
         waits = (
             dict.fromkeys(undecided, STARTUP_WAIT_REASON) | self._startup_waits(inputs, now) | waits
         )
-        leases = self.leasing.held_leases(now)
         owned = {slot: self.ownership.current_term(slot) for slot in self._owned_slots(inputs)}
         standby = self._standby(inputs)
         return FailoverOutcome(
             owned=owned,
             versions=self.ownership.last_revisions((*owned, *standby), inputs.versions),
-            ended={s: self.ownership.ended[s] for s in owned if s in self.ownership.ended},
+            ended=self.ownership.finished_runs(owned),
             waits=waits,
             lapsed=self._lapsed(inputs, now),
             standby=standby,
             unschedulable=dict(self._unschedulable),
             claims=self._claims(inputs, waits),
             messages=tuple(messages),
-            leases=leases,
+            leases=self.leasing.held_leases(now),
             notes=self.leasing.previous_job_runs(now),
             events=tuple(events),
             wake_at=self._wake_at(inputs, now),
@@ -141,7 +140,7 @@ class FailoverStateMachine:
         return [
             slot
             for slot in self._owned_slots(inputs)
-            if inputs.movable[slot].workload.failover != "strict"
+            if not inputs.movable[slot].is_strict
             if any(each.term > self.ownership.current_term(slot) for each in claimed.get(slot, ()))
             or inputs.planned.get(slot, ("", 0))[1] > self.ownership.current_term(slot)
         ]
@@ -150,8 +149,7 @@ class FailoverStateMachine:
         self, inputs: FailoverInput, undecided: Container[Slot], now: float
     ) -> None:
         """Apply the signed lease quorum list, replica assignments and site failover plan."""
-        workloads = (each.workload for each in inputs.movable.values())
-        strict = [each.lease for each in workloads if each.failover == "strict"]
+        strict = [each.workload.lease for each in inputs.movable.values() if each.is_strict]
         self.voter.longest_lease = max([self.voter.longest_lease, *strict])
         self.leasing.set_voters(inputs.voters, now)
         self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
@@ -211,11 +209,13 @@ class FailoverStateMachine:
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
                 self.ownership.raise_term(slot, term + 1)
-        leased = frozenset(self.leasing.held_leases(now))
-        me = self.me
-        ownership = self.ownership
         resolver = ConflictResolver(
-            me=me, ownership=ownership, snapshot=inputs, claimed=claimed, now=now, leased=leased
+            me=self.me,
+            ownership=self.ownership,
+            snapshot=inputs,
+            claimed=claimed,
+            now=now,
+            leased=frozenset(self.leasing.held_leases(now)),
         )
         return events + resolver.resolve()
 
@@ -236,8 +236,7 @@ class FailoverStateMachine:
         peer = inputs.view.peers.get(device)
         if peer is None or peer.state != "alive":
             return None
-        body = inputs.view.gossip.get(device, {}).get(slot, b"")
-        return claims.decode(device, slot, body)
+        return claims.read_claim(inputs.view, device, slot)
 
     def _has_claim(self, inputs: FailoverInput, slot: Slot, device: str) -> bool:
         return self._claim_of(inputs, slot, device) is not None
@@ -257,7 +256,7 @@ class FailoverStateMachine:
         Replicas are ranked one after another, so that two of them do not end up on the same port of
         one device.
         """
-        holders = {slot: each.device for slot, each in self.ownership.owners.items()}
+        holders = self.ownership.owner_device_ids()
         orphans = [
             slot
             for slot in sorted(inputs.movable)
@@ -347,7 +346,7 @@ class FailoverStateMachine:
                 term = self.ownership.current_term(slot)
                 lease = inputs.movable[slot].workload.lease
                 wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
-        running = frozenset(slot for slot in inputs.local if inputs.local_state(slot).is_running)
+        running = frozenset(slot for slot, local in inputs.local.items() if local.is_running)
         messages = self.leasing.step(wanted, running, now)
         held = self.leasing.held_leases(now)
         waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
@@ -412,13 +411,7 @@ class FailoverStateMachine:
         is_unclaimed = self._is_unclaimed(inputs, slot, owner.device, now)
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
         # A device that moves its data offers the replicas that have none.
-        node = inputs.nodes.get(owner.device)
-        group = inputs.movable[slot].workloads
-        is_drained_owner = (
-            node is not None
-            and is_drained(inputs, owner.device)
-            and not data_moves.drain_moves_data(node.scheduling, node.labels, group)
-        )
+        is_drained_owner = conflicts.is_drained_without_data(inputs, owner.device, slot)
         return is_gone or is_drained_owner or self._is_offered(inputs, slot)
 
     def _is_offered(self, inputs: FailoverInput, slot: Slot) -> bool:
@@ -439,9 +432,9 @@ class FailoverStateMachine:
         return max(self.started_at, peer.since, peer.confirmed_at) + NEVER_SEEN_PEER_TIMEOUT
 
     def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
-        alive = {each.device for each in inputs.view.peers.values() if each.state == "alive"}
+        alive = inputs.view.alive_devices
         is_candidate = inputs.can_take_over and not inputs.is_leaving
-        return frozenset(alive | {self.me} if is_candidate else alive) - inputs.in_downtime
+        return (alive | {self.me} if is_candidate else alive) - inputs.in_downtime
 
     def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
         owners = sorted(self.ownership.owners.items())
@@ -450,13 +443,13 @@ class FailoverStateMachine:
     def _strict_slots(self, inputs: FailoverInput) -> list[Slot]:
         """Return this device's replicas that may only run under a lease."""
         owned = self._owned_slots(inputs)
-        return [slot for slot in owned if inputs.movable[slot].workload.failover == "strict"]
+        return [slot for slot in owned if inputs.movable[slot].is_strict]
 
     def _standby(self, inputs: FailoverInput) -> tuple[Slot, ...]:
         """Return the replicas for which this device is a standby, and so pre-pulls images."""
         if not inputs.can_take_over:
             return ()
-        holders = {slot: each.device for slot, each in self.ownership.owners.items()}
+        holders = self.ownership.owner_device_ids()
         alive = self._candidates(inputs)
         key = (holders, alive, inputs.movable, inputs.nodes)
         if key != self._standby_cache[0]:
@@ -486,7 +479,7 @@ class FailoverStateMachine:
             local = inputs.local_state(slot)
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
             if not local.is_running and slot in waits:
-                if inputs.movable[slot].workload.failover != "strict" or not local.is_prepared:
+                if not inputs.movable[slot].is_strict or not local.is_prepared:
                     continue  # ownership is not confirmed yet, or the replica cannot start
                 state = "prepared"
             own_claims[slot] = OwnershipClaim(

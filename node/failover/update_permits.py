@@ -36,6 +36,22 @@ class GossipSender(Protocol):
         """Send one message to a peer, best effort."""
 
 
+class GossipPublisher(Struct):
+    """Keeps one feature's gossip entries up to date, and sends only the changes."""
+
+    mesh: GossipSender
+    entries: Mapping[str, bytes] = {}
+
+    def publish(self, entries: Mapping[str, bytes]) -> None:
+        """Replace the entries. One that is missing or empty is withdrawn."""
+        before = self.entries
+        self.entries = {key: body for key, body in entries.items() if body}
+        for key in sorted(before.keys() - self.entries.keys()):
+            self.mesh.withdraw(key)
+        for key, body in sorted(self.entries.items() - before.items()):
+            self.mesh.announce(key, body)
+
+
 class PermitExchangeInput(Struct, frozen=True, kw_only=True):
     """The site's devices and replica owners, needed to ask for permission to update replicas."""
 
@@ -96,11 +112,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
         ready = dict(update for update in updates if self.agent.is_update_ready(*update))
         self.permits.set_pending_updates(ready)
         outcome = self.permits.step(self._permit_input(inputs), messages, now)
-        for key in sorted(before.intents.keys() - outcome.intents.keys()):
-            self.mesh.withdraw(key)
-        for key, body in sorted(outcome.intents.items()):
-            if before.intents.get(key) != body:
-                self.mesh.announce(key, body)
+        GossipPublisher(self.mesh, before.intents).publish(outcome.intents)
         for device, message in outcome.messages:
             self.mesh.send_message(device, budget_messages.encode_message(message))
         return PermitExchangeResult(
@@ -133,7 +145,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
     def _is_exempt(self, place: ReplicaPlace) -> bool:
         """Return whether a replica is a job, or may be down until a dependency is updated."""
         newest = self.agent.ledger.deployments.get(place.deployment)
-        workload = limits.workload_of_replica(place, newest) if newest else None
+        workload = limits.workload_of_replica(place, newest)
         if newest is None or workload is None:
             return False
         if workload.run or not workload.needs:

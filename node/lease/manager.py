@@ -5,7 +5,7 @@ released only after its container has stopped, or when a round fails for a repli
 running.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from msgspec import Struct, field
 
@@ -35,10 +35,10 @@ class LeaseManager(Struct, kw_only=True):
     _changed_at: float = float("-inf")
     """When this device learned of a new list of quorum members, or read one at start-up."""
 
-    def set_voters(self, document: Voters | None, now: float) -> bool:
-        """Adopt a list of lease quorum members if it is newer; return whether it was."""
+    def set_voters(self, document: Voters | None, now: float) -> None:
+        """Adopt a list of lease quorum members if it is newer."""
         if document is None or document.version <= self.voter.version:
-            return False
+            return
         self.voter.set_voters(document.version, document.voters, now)
         if document.version > 1:
             self._changed_at = now
@@ -46,16 +46,12 @@ class LeaseManager(Struct, kw_only=True):
             holder.start_new_voting_round()
             if holder.valid_lease(now) is None:
                 holder.not_before = self._not_before(holder.lease)
-        return True
 
-    def restore(self, leases: Iterable[Lease], lengths: Mapping[Slot, float]) -> None:
-        """Restore the leases held before the daemon restarted; they are still valid."""
-        for lease in leases:
-            length = lengths.get(lease.slot)
-            if length is not None:
-                holder = LeaseHolder(me=self.me, slot=lease.slot, term=lease.term, lease=length)
-                holder.until = lease.until
-                self.holders[lease.slot] = holder
+    def restore(self, lease: Lease, length: float) -> None:
+        """Restore a lease from before the daemon restarted; it is still valid."""
+        self.holders[lease.slot] = LeaseHolder(
+            me=self.me, slot=lease.slot, term=lease.term, lease=length, until=lease.until
+        )
 
     def receive(self, device: str, message: LeaseMessage, now: float) -> list[OutgoingLeaseMessage]:
         """Handle a peer's lease message; return the reply, if any."""

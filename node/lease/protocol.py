@@ -192,8 +192,7 @@ class Voter(Struct, kw_only=True):
         why, other = self._objection(message, device, now)
         if why:
             last = self.terms.get(message.slot, (0, ""))
-            term = other.term if other else last[0]
-            holder = other.device if other else last[1]
+            term, holder = (other.term, other.device) if other else last
             remaining = self._denial_duration(message, why, other, now)
             return LeaseDenied(message.slot, term, message.round, why, holder, remaining)
         self._promise(message, device, now)
@@ -210,7 +209,11 @@ class Voter(Struct, kw_only=True):
             return min(other.until - now, LEASE_MAX)
         if why != "abstaining":
             return 0.0
-        return min(self.abstains_since + max(self.longest_lease, message.lease) - now, LEASE_MAX)
+        return min(self._abstains_until(message) - now, LEASE_MAX)
+
+    def _abstains_until(self, message: LeaseRequest) -> float:
+        """A damaged or restored disk may not know how long the leases are, but the request does."""
+        return self.abstains_since + max(self.longest_lease, message.lease)
 
     def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
         """Record a vote for a device's lease; a delayed request never shortens an earlier vote."""
@@ -261,9 +264,7 @@ class Voter(Struct, kw_only=True):
             return "held", held
         if why := self._check_term_and_plan(message, device):
             return why, None
-        # A damaged or restored disk may not know how long the leases are.
-        longest = max(self.longest_lease, message.lease)
-        if held is None and now < self.abstains_since + longest:
+        if held is None and now < self._abstains_until(message):
             return "abstaining", None
         return None, None
 

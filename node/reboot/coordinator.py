@@ -160,7 +160,7 @@ class Coordinator(Struct, kw_only=True):
         tracker = self.site.tracker
         if rivals := inputs.in_downtime - {tracker.me}:
             return "" if min(rivals) < tracker.me or self.is_forced else "another device asks"
-        alive = {device for device, peer in inputs.view.peers.items() if peer.state == "alive"}
+        alive = inputs.view.alive_devices
         return "unacknowledged" if alive - tracker.acknowledged_by(inputs.view) else ""
 
     def _handover_blocker(self, healthy: frozenset[str]) -> str:

@@ -30,9 +30,7 @@ def respread_blocker(inputs: FailoverInput) -> str:
     claims = (
         each for group in conflicts.collect_ownership_claims(inputs).values() for each in group
     )
-    offered = (
-        e.slot for e in claims if e.is_offered and inputs.view.peers[e.device].state == "alive"
-    )
+    offered = (e.slot for e in claims if e.is_offered and e.device in inputs.view.alive_devices)
     moving = sorted({*offered, *inputs.offered})
     return f"waiting for {moving[0]} to move" if moving else ""
 
@@ -40,7 +38,7 @@ def respread_blocker(inputs: FailoverInput) -> str:
 def quorum_blocker(inputs: FailoverInput, me: str, now: float) -> str:
     """Let a voter go only if the others can renew leases. After a boot they abstain for a lease."""
     voters = inputs.voters.voters if inputs.voters else ()
-    leases = [e.workload.lease for e in inputs.movable.values() if e.workload.failover == "strict"]
+    leases = [e.workload.lease for e in inputs.movable.values() if e.is_strict]
     if not leases or me not in voters or len(voters) < MIN_VOTERS_TO_SPARE_ONE:
         return ""
 

@@ -103,20 +103,23 @@ def limit_failover(
     for each in (each for each in decided if not each.inputs.is_detached):
         machine = each.machine
         inputs = each.inputs
-        state = each.machine.state
+        state = machine.state
         slots = [*map(Slot, inputs.unit.slots)]
         is_owner = inputs.owner == inputs.me
-        received.update(slots if machine.has_received(inputs) else ())
+        if machine.has_received(inputs):
+            received.update(slots)
         if machine.decision.hand_to:
             released.update(slots)
         elif is_owner and isinstance(state, PrimaryRules) and (inputs.settings or inputs.request):
             held.update(slots)
-            stuck.update(() if state.move else slots)
+            if not state.move:
+                stuck.update(slots)
         elif not is_owner and inputs.settings:
             notice = reporting.build_notice(machine, inputs)
             takeover_at = machine.original.takeover_at(inputs)
-            order = takeover.takeover_candidates(inputs, notice, inputs.owner, takeover_at)
-            held.update(slots if order is None else ())
+            order = takeover.takeover_candidates(inputs, notice, takeover_at)
+            if order is None:
+                held.update(slots)
             holders |= dict.fromkeys(slots, order or ())
     limited = replace(
         failover,

@@ -305,8 +305,7 @@ class DataCoordinator(Struct, kw_only=True):
         self._regrouping = frozenset(
             name
             for name, spec in self._units.specs.items()
-            if spec.unit.key in moving
-            or any(e.unit.id == name or e.unit.shares_volume(spec.unit) for e in pending)
+            if spec.unit.key in moving or any(e.unit.overlaps(spec.unit) for e in pending)
             if not (name in self.records and self.records[name].is_in_transit)
         )
 

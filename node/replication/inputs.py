@@ -180,6 +180,11 @@ class UnitInput(Struct, frozen=True, kw_only=True):
         return frozenset(e.notice.position.epoch for e in self.peers if e.notice.role == "copy")
 
     @property
+    def waiting_device(self) -> str:
+        """Return a reachable neighbour whose replicas wait for the data, or ""."""
+        return next((e.device for e in self.peers if e.is_present and e.notice.is_waiting), "")
+
+    @property
     def primary(self) -> PeerData | None:
         """Return the reachable neighbour with the newest original."""
         primaries = (e for e in self.peers if e.is_present and e.notice.role == "primary")

@@ -37,6 +37,10 @@ class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_disjoint = {*self.all_volumes}.isdisjoint(other.all_volumes)
         return not is_disjoint and self.deployment == other.deployment
 
+    def overlaps(self, other: "Unit") -> bool:
+        """Return whether two units have their ID or a volume in common."""
+        return self.id == other.id or self.shares_volume(other)
+
     def limited_to(self, names: Container[str]) -> "Unit":
         """Return the unit with only some of its volumes."""
         return replace(

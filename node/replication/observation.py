@@ -9,7 +9,7 @@ from edge import conditions
 from edge.names import Slot, deployment_of
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
-from netmesh.view import MeshView, Peer
+from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.failover import takeover_order
@@ -50,7 +50,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     @property
     def has_met_peers(self) -> bool:
-        return self.uptime >= STARTUP_WAIT or self._has_met_all(self.failover.view)
+        return self.uptime >= STARTUP_WAIT or self._has_met_all()
 
     def unit_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
         """Return the input for a unit's decision."""
@@ -94,7 +94,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             names={ledger.me: self.agent.device.name} | {k: v.name for k, v in view.peers.items()},
             uptime=self.uptime,
             has_met_peers=self.has_met_peers,
-            has_awaited_site=self.uptime >= MIN_UPTIME or self._has_met_all(view),
+            has_awaited_site=self.uptime >= MIN_UPTIME or self._has_met_all(),
             is_isolated=takeover_order.network_partition_state(view) == "held",
             has_hub=self.has_hub,
         )
@@ -105,7 +105,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         mounted = {each.slot for each in containers if each.volumes and each.attempt is None}
         return {*mounted, *(each.slot for each in self.stored or ())}
 
-    def _has_met_all(self, view: MeshView) -> bool:
+    def _has_met_all(self) -> bool:
+        view = self.failover.view
         is_listed = self.failover.nodes.keys() <= {*view.peers, self.agent.ledger.me}
         return is_listed and all(
             each.state == "alive" and self.now - each.since >= GOSSIP_PROPAGATION_DELAY
@@ -152,7 +153,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
         """Yield the owner, and those of later terms that the hub, voters or neighbours name."""
         slot = Slot(spec.anchors[0])
-        (owner, term) = self._owner(spec)
+        owner, term = self._owner(spec)
         named = [self.failover.planned.get(slot), self.rules.leasing.conflicting_holder(slot)]
         for each in announced:
             if each.notice.lost_owner and each.key == spec.unit.key:

@@ -83,7 +83,7 @@ def _capacity_problem(
     is_rebooting = offer.mode != "snapshot" and inputs.me in failover.in_downtime
     if node is None or site.is_leaving or is_rebooting:
         return "is shutting down or not in the site's plan"
-    owners = {k: v.device for k, v in site.rules.ownership.owners.items()}
+    owners = site.rules.ownership.owner_device_ids()
     load = takeover_order.loads_by_device(owners, failover.movable).get(inputs.me)
     sealed = frozenset(agent.device.secret_versions())
     return admission.fit_problem(spec.workloads, replace(node, sealed=sealed), load or Load())

@@ -4,6 +4,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
+from msgspec import Struct
+
 from edge.errors import EdgeError
 from node.replication.coordinator import DataCoordinator
 from node.replication.engine.jobs import (
@@ -20,38 +22,32 @@ from node.replication.record_files import HISTORY_FILE
 CHECK_INTERVAL = 60.0
 
 
-class PointMonitor:
+class PointMonitor(Struct):
     """Points outlive their unit's record, so they are looked after for the whole device."""
 
-    def __init__(
-        self,
-        coordinator: DataCoordinator,
-        run_job: Callable[[str, Job], Awaitable[JobResult]],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-    ) -> None:
-        self._coordinator = coordinator
-        self._run_job = run_job
-        self._spawn = spawn
-        self._check_at = 0.0
-        self._reported: set[str] = set()
-        self._is_cleaned = False
-        self.has_points = False
+    coordinator: DataCoordinator
+    run_job: Callable[[str, Job], Awaitable[JobResult]]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    has_points: bool = False
+    _check_at: float = 0.0
+    _reported: set[str] = set()
+    _is_cleaned: bool = False
 
     def check_if_due(self) -> None:
-        loop = self._coordinator.loop
+        loop = self.coordinator.loop
         if loop.clock() >= self._check_at:
             self._check_at = loop.clock() + CHECK_INTERVAL
             if self.has_points or loop.store.has_replication():
-                self._spawn(self._check())
+                self.spawn(self._check())
 
     async def list_points(self) -> tuple[PointInfo, ...]:
         """Return the points, including recently dropped ones; raise `EdgeError` on failure."""
-        points = (await self._run_job(POINTS_FOLDER, PointsJob())).points
+        points = (await self.run_job(POINTS_FOLDER, PointsJob())).points
         self.has_points = bool(points)
         dropped = {each.id: each for each in points if each.dropped}
         for point in (each for each in dropped.values() if each.id not in self._reported):
             text = f"a restore point of volume {point.volume} was dropped: {point.dropped}"
-            self._coordinator.loop.agent.emit_event("replication", point.deployment, text)
+            self.coordinator.loop.agent.emit_event("replication", point.deployment, text)
         self._reported = set(dropped)
         return points
 
@@ -59,14 +55,14 @@ class PointMonitor:
         with suppress(EdgeError):  # it is repeated
             points = await self.list_points()
             await self._remove_abandoned_exports()
-            if not (points or self._coordinator.records):
+            if not (points or self.coordinator.records):
                 # While this file exists, the daemon loads replication at its start.
-                self._coordinator.loop.store.disk.save(HISTORY_FILE, None)
+                self.coordinator.loop.store.disk.save(HISTORY_FILE, None)
 
     async def _remove_abandoned_exports(self) -> None:
         """Delete what a `promote --from` had staged when the previous daemon ended."""
-        coordinator = self._coordinator
+        coordinator = self.coordinator
         is_promoting = any(each.role == "promoting" for each in coordinator.records.values())
         if not (self._is_cleaned or is_promoting or coordinator.reserved):
-            await self._run_job(STAGED_FOLDER, DeleteJob())
+            await self.run_job(STAGED_FOLDER, DeleteJob())
             self._is_cleaned = True

@@ -232,8 +232,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         request = inputs.request
         slots = inputs.unit.slots
         if not local.is_assigned:
-            waiting = (e.device for e in inputs.peers if e.is_present and e.notice.is_waiting)
-            owner = next(waiting, "") if inputs.now >= self._resend_at else ""
+            owner = inputs.waiting_device if inputs.now >= self._resend_at else ""
             return MoveGoal(cause="owner", target=owner, slots=slots) if owner else None
         self.has_failed = False
         if self.move and self.move.goal.cause == "return":
@@ -338,8 +337,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(None) if self._is_cleaned else UnitDecision(order=DeleteOrder())
 
     def _send(self, inputs: UnitInput, record: UnitRecord, peer: str, mode: SyncMode) -> SendOrder:
+        sync = self.next_sync
         self.next_sync += 1
-        sync = self.next_sync - 1
         history = record.history
         has_notice = inputs.notice_of(peer) is not None
         # Release 0.3.0 refuses volumes that no workload mounts.
@@ -365,12 +364,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
 def _with_news(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
     """Return a record with what the neighbours announce about newer data and about their copies."""
     if inputs.settings is None:
-        is_current = inputs.local.is_running and record.history.later_owners
-        return (
-            record.with_history(outdated.as_current(inputs, record.history))
-            if is_current
-            else record
-        )
+        if inputs.local.is_running and record.history.later_owners:
+            return record.with_history(outdated.as_current(inputs, record.history))
+        return record
     copies = {e.device: e.notice.position.epoch for e in inputs.peers if e.notice.role == "copy"}
     epochs = record.history.copy_epochs | copies
     epochs = {k: v for k, v in epochs.items() if k in copies or k not in inputs.heard}

@@ -103,8 +103,9 @@ def require_replaceable(inputs: UnitInput) -> None:
     if not rival.notice.keeps_points:
         advice = "upgrade it, or power it off"
         raise _refusal(inputs, f"edge-node on {name} is too old to give up its data; {advice}")
-    for device in (rival.device, inputs.me):
-        if why := inputs.own_refusal if device == inputs.me else inputs.refusals.get(device):
+    refusals = {rival.device: inputs.refusals.get(rival.device), inputs.me: inputs.own_refusal}
+    for device, why in refusals.items():
+        if why:
             raise _refusal(inputs, f"the data cannot move, because {inputs.name(device)} {why}")
 
 
@@ -112,7 +113,7 @@ def _promote_original(
     inputs: UnitInput, record: UnitRecord, request: PromoteVolumeRequest
 ) -> RecordChange:
     history = record.history
-    new = replace(record, role="primary", peer="", snapshot=None, may_return=False)
+    new = record.as_primary()
     text = "an operator promoted the data here"
     if history.vanished:
         if not request.allow_empty:

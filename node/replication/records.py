@@ -128,5 +128,9 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_changing = self.role in {"promoting", "demoting", "diverging"}
         return is_changing or self.history.regrouping is not None
 
+    def as_primary(self) -> "UnitRecord":
+        """Return the record of an original that is no longer part of a move."""
+        return replace(self, role="primary", peer="", snapshot=None, may_return=False)
+
     def with_history(self, history: History) -> "UnitRecord":
         return replace(self, history=history)

@@ -74,17 +74,19 @@ def _outgoing_units(
     """Return the units that a rollout removes, which run beside the new revision until it ends."""
     stored = (site.agent.revisions.get((name, e.fallback)) for name, e in deployments.items())
     previous = {each.name: each for each in stored if each}
+    if not previous:
+        return []
     slots = [
         slot
-        for slot, version in (_running_revisions(site) if previous else {}).items()
+        for slot, version in _running_revisions(site).items()
         if (revision := previous.get(deployment_of(slot))) and revision.version == version
-        if all(e.name != workload_of(slot) for e in deployments[revision.name].workloads)
+        if workload_of(slot) not in deployments[revision.name].workloads_by_name
     ]
     return [e for e in units.replicated_units(previous, slots) if not _overlaps(e.unit, running)]
 
 
 def _overlaps(unit: Unit, others: list[UnitSpec]) -> bool:
-    return any(e.unit.id == unit.id or e.unit.shares_volume(unit) for e in others)
+    return any(each.unit.overlaps(unit) for each in others)
 
 
 def _running_revisions(site: SiteObservation) -> dict[str, int]:
@@ -101,7 +103,7 @@ def _grouping(
 ) -> Grouping:
     ledger = site.agent.ledger
     placed = (*site.failover.planned, *site.agent.assigned)
-    declared = list(units.declared_units(deployment, ledger.site_of(ledger.me) or "", placed))
+    declared = list(units.declared_units(deployment, ledger.site_of(ledger.me), placed))
     specs = [*running, *_idle_units(declared, running, records)]
     replicated = {name for each in declared if each.settings for name in each.unit.volumes}
     mounted = {name for each in deployment.workloads for name in volumes.named_volumes(each)}

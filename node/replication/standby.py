@@ -176,9 +176,11 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     ) -> RecordChange | UnitDecision:
         name = inputs.name(source.device)
         if inputs.local.is_fully_assigned and not copy.is_damaged:
-            new = replace(promotion(inputs, record, copy), peer=source.device)
             new = replace(
-                new, may_return=source.notice.may_return, return_reason=self._return_reason
+                promotion(inputs, record, copy),
+                peer=source.device,
+                may_return=source.notice.may_return,
+                return_reason=self._return_reason,
             )
             return RecordChange(new, f"data moved here from {name}, with all of its writes")
         self._offered_at = self._offered_at or inputs.now
@@ -290,9 +292,7 @@ def promotion(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> UnitReco
 
 
 def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> bool:
-    is_wanted = inputs.local.is_assigned or any(
-        each.is_present and each.notice.is_waiting for each in inputs.peers
-    )
+    is_wanted = inputs.local.is_assigned or inputs.waiting_device
     if not is_wanted or inputs.failover == "none" or record.has_moved or inputs.is_isolated:
         return False
     history = record.history

@@ -89,13 +89,13 @@ class StandbySchedule(Struct):
 
     def is_catching_up(self, inputs: UnitInput, standbys: Collection[str]) -> bool:
         """Return whether an expedited sync is outstanding, and may succeed."""
-        states = (self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable)
+        states = (self._state(e) for e in standbys if e in inputs.reachable)
         able = (e for e in states if not e.is_refused and e.problem != NO_VOLUMES)
         return any(each.taken_at is None or each.taken_at < self._fresh_after for each in able)
 
     def lag(self, standbys: Collection[str], since: float, now: float) -> float | None:
         """Return the age of the newest copy: 0 if it is from after ``since``, None if unknown."""
-        times = (self.states.get(each, StandbyState()).taken_at for each in standbys)
+        times = (self._state(each).taken_at for each in standbys)
         newest = max((each for each in times if each is not None), default=None)
         if newest is None:
             return None
@@ -124,8 +124,11 @@ class StandbySchedule(Struct):
         fresh.sort(key=lambda each: each not in with_copy)
         return tuple(sorted([*dict.fromkeys([*working, *fresh, *allowed])][:count]))
 
+    def _state(self, device: str) -> StandbyState:
+        return self.states.get(device, StandbyState())
+
     def _has_given_up(self, inputs: UnitInput, device: str, with_copy: set[str]) -> bool:
-        state = self.states.get(device, StandbyState())
+        state = self._state(device)
         if state.failing_since is None or device in inputs.absent_on_purpose:
             return False
         has_copy = device in with_copy or state.taken_at is not None or device in self.inherited
@@ -137,7 +140,7 @@ class StandbySchedule(Struct):
         self, inputs: UnitInput, standbys: tuple[str, ...], every: float
     ) -> dict[str, float]:
         """Return when each reachable standby's next sync is due."""
-        states = {e: self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable}
+        states = {e: self._state(e) for e in standbys if e in inputs.reachable}
         return {device: state.due_at(every, self._fresh_after) for device, state in states.items()}
 
     def record(self, device: str, result: OrderResult, now: float, every: float) -> None:
@@ -161,12 +164,12 @@ class StandbySchedule(Struct):
 
     def is_complete(self, standbys: tuple[str, ...], count: int) -> bool:
         """Return whether enough standbys have a copy, and their last sync worked."""
-        states = [self.states.get(each, StandbyState()) for each in standbys]
+        states = [self._state(each) for each in standbys]
         return sum(e.taken_at is not None and not e.problem for e in states) >= count
 
     def copies(self, inputs: UnitInput, standbys: tuple[str, ...]) -> tuple[CopyStatus, ...]:
         """Return the age of each standby's copy."""
-        times = {each: self.states.get(each, StandbyState()).taken_at for each in standbys}
+        times = {each: self._state(each).taken_at for each in standbys}
         return tuple(
             CopyStatus(
                 node=inputs.name(device),
@@ -177,7 +180,7 @@ class StandbySchedule(Struct):
 
     def is_behind(self, standbys: tuple[str, ...], settings: Replicate, now: float) -> bool:
         """Return whether a required copy has been missing or unchanged for ``max_lag``."""
-        times = [self.states.get(each, StandbyState()).taken_at for each in standbys]
+        times = [self._state(each).taken_at for each in standbys]
         times += [None] * (settings.copies - len(times))
         limit = max(settings.max_lag, 1.5 * settings.every)  # a sync takes time too
         return any(now - (self.since if each is None else each) > limit for each in times)

@@ -5,22 +5,22 @@ from node.replication.notices import Notice, device_hash
 
 
 def takeover_candidates(
-    inputs: UnitInput, own: Notice | None, owner: str, takeover_at: float
+    inputs: UnitInput, own: Notice | None, takeover_at: float
 ) -> tuple[str, ...] | None:
-    """Return the devices that may take a unit from its ``owner``, best first; None for not yet.
+    """Return the devices that may take a unit from its owner, best first; None for not yet.
 
     ``own`` is this device's notice, and ``takeover_at`` the time from which a copy may be used.
     """
-    notices = {each.device: each.notice for each in inputs.peers} | (
-        {inputs.me: own} if own else {}
-    )
+    notices = {each.device: each.notice for each in inputs.peers}
+    if own:
+        notices[inputs.me] = own
     present = {each.device for each in inputs.peers if each.is_present} | {inputs.me}
     newest = max((each.generation for each in notices.values()), default=0)
     ranked = sorted(notices, key=lambda device: (notices[device].rank, device), reverse=True)
     usable = [e for e in ranked if e in present and notices[e].generation == newest]
     if originals := [each for each in usable if notices[each].role == "primary"]:
         is_undecided = any(notices[each].is_checking for each in originals)
-        return None if owner in originals or is_undecided else tuple(originals)
+        return None if inputs.owner in originals or is_undecided else tuple(originals)
     for source in notices.values():
         if source.role == "released" and source.generation == newest:
             for device in usable:
@@ -30,7 +30,7 @@ def takeover_candidates(
                 )
                 if is_target and notices[device].declined != source.position.sync:
                     # The hub assigns the replicas of a move, unless their device is going away.
-                    is_going = owner in inputs.shut_down or owner not in present
+                    is_going = inputs.owner in inputs.shut_down or inputs.owner not in present
                     return (device,) if is_going else None
     if inputs.now < takeover_at:
         return None

@@ -46,10 +46,8 @@ def step_released(
         stop = f"moving to {name} with its data"
         return UnitDecision(stop=stop, hand_to=record.peer, move="handed-over", target=record.peer)
     why = "the hub did not assign the replicas to it" if is_declined else UNREACHABLE
-    back = replace(record, role="primary", peer="", snapshot=None, may_return=False)
-    return primary.record_failure(
-        inputs, replace(back, return_reason=""), record.peer, f"{name}: {why}"
-    )
+    back = replace(record.as_primary(), return_reason="")
+    return primary.record_failure(inputs, back, record.peer, f"{name}: {why}")
 
 
 def step_transition(

@@ -45,9 +45,8 @@ def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec
     """Look up the workloads of a unit that is known from a record or from a neighbour."""
     deployment = deployments.get(unit.deployment)
     if deployment is None:
-        return UnitSpec(unit=unit, workloads={}, settings=None)
-    by_name = {each.name: each for each in deployment.workloads}
-    workloads = {s: by_name[workload_of(s)] for s in unit.slots if workload_of(s) in by_name}
+        return UnitSpec(unit=unit)
+    workloads = _workloads_by_replica(deployment, unit.slots)
     settings = None
     for workload in workloads.values():
         settings = (
@@ -175,11 +174,12 @@ def _by_deployment(
         grouped.setdefault(deployment_of(slot), []).append(slot)
     for name, members in grouped.items():
         if deployment := deployments.get(name):
-            by_name = {each.name: each for each in deployment.workloads}
-            yield (
-                deployment,
-                {s: by_name[workload_of(s)] for s in members if workload_of(s) in by_name},
-            )
+            yield deployment, _workloads_by_replica(deployment, members)
+
+
+def _workloads_by_replica(deployment: Deployment, slots: Iterable[str]) -> dict[str, Workload]:
+    by_name = deployment.workloads_by_name
+    return {slot: by_name[workload_of(slot)] for slot in slots if workload_of(slot) in by_name}
 
 
 def _groups(deployment: Deployment, members: Mapping[str, Workload]) -> list[dict[str, Workload]]:

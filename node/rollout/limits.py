@@ -77,8 +77,7 @@ class PlacementRules(Struct, frozen=True, kw_only=True):
 
     def workload(self, place: ReplicaPlace) -> Workload | None:
         """Return a replica's workload in its own revision, or None if that is not stored."""
-        signed = self.deployment_for_replica(place)
-        return workload_of_replica(place, signed) if signed else None
+        return workload_of_replica(place, self.deployment_for_replica(place))
 
     def allows(self, place: ReplicaPlace) -> bool:
         """Return whether a replica's revision is stored and lets it run on this device."""
@@ -107,7 +106,7 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)
-    workload = workload_of_replica(place, newest) if newest else None
+    workload = workload_of_replica(place, newest)
     if newest and not (workload or is_updated) and place.version == newest.fallback:
         workload = limits.workload(place)
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
@@ -115,9 +114,9 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     return planned.term < place.term or planned.node == limits.device.name
 
 
-def workload_of_replica(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
-    """Return a replica's workload in a deployment, or None if it has none."""
-    return next((each for each in deployment.workloads if each.name == place.workload), None)
+def workload_of_replica(place: ReplicaPlace, deployment: Deployment | None) -> Workload | None:
+    """Return a replica's workload in a deployment, or None if either is missing."""
+    return deployment.workloads_by_name.get(place.workload) if deployment else None
 
 
 def _replica_id_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:

@@ -241,9 +241,7 @@ class RolloutManager(Struct, kw_only=True):
 
     def is_window_open(self, window: Window | None) -> bool:
         """Return whether there is no maintenance window, or it is open by a clock that is set."""
-        at = self._time()
-        node = self.device.name
-        return window is None or revision_rules.is_maintenance_window_open(window, at, node)
+        return revision_rules.is_maintenance_window_open(window, self._time(), self.device.name)
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
@@ -277,12 +275,12 @@ class RolloutManager(Struct, kw_only=True):
         name = deployment_of(slot)
         signed = self._ledger.deployments.get(name)
         if signed is None or signed.version != blue.beside:
-            signed = self._superseded(name, blue.beside)
+            signed = self.read_revision(name, blue.beside)
         if signed is None or signed.rollout is None:
             return float("inf")
         return signed.rollout.keep_for
 
-    def _superseded(self, name: str, version: int) -> Deployment | None:
+    def read_revision(self, name: str, version: int) -> Deployment | None:
         """Load an older deployment revision from disk; return None if it is missing or corrupt."""
         with suppress(EdgeError):  # damaged; it is requested from the hub elsewhere
             return self.device.store.deployment(name, version)

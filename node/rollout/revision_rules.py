@@ -121,8 +121,10 @@ def missing_rollback_targets(
     return frozenset(each for each in targets if each not in revisions)
 
 
-def is_maintenance_window_open(window: Window, at: float | None, node: str) -> bool:
-    """Return whether the maintenance window is open; never if the time is unknown."""
+def is_maintenance_window_open(window: Window | None, at: float | None, node: str) -> bool:
+    """Return whether there is no maintenance window, or it is open at a known time."""
+    if window is None:
+        return True
     if at is None or windows.malformed(window):
         return False
     return windows.is_open(window, at, node)
@@ -137,8 +139,7 @@ def check_update(
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
         return Obstacle("closed", problem)
-    window = rollout.window
-    if not is_running or window is None or is_maintenance_window_open(window, gates.at, node):
+    if not is_running or is_maintenance_window_open(rollout.window, gates.at, node):
         return None
     return Obstacle("window")
 

@@ -75,7 +75,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
                 blues[slot] = blue
                 continue
             signed = self.limits.deployments.get(place.deployment)
-            workload = limits.workload_of_replica(place, signed) if signed else None
+            workload = limits.workload_of_replica(place, signed)
             if signed is None or workload is None or signed.version != place.version:
                 continue
             if blue_green.keeps_old_replica(signed, workload):

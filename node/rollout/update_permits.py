@@ -115,11 +115,9 @@ class UpdatePermits(Struct, kw_only=True):
     _down_since: dict[Slot, float] = field(default_factory=dict)
     _not_before: dict[Slot, float] = field(default_factory=dict)
 
-    def set_pending_updates(self, pending: Mapping[Slot, int]) -> bool:
-        """Set the pending updates (replica ID → revision); return whether they changed."""
-        has_changed = dict(pending) != self._wants
+    def set_pending_updates(self, pending: Mapping[Slot, int]) -> None:
+        """Set the pending updates (replica ID → revision)."""
         self._wants = dict(pending)
-        return has_changed
 
     def step(
         self, inputs: UpdatePermitInput, inbox: Iterable[PeerMessage], now: float
@@ -271,7 +269,7 @@ def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, Bu
         if device == me:
             continue
         peer = inputs.view.peers.get(device) or Peer(device=device, name=entry.name)
-        body = inputs.view.gossip.get(device, {}).get(key, b"")
+        body = inputs.view.gossip_body(device, key)
         peers[device] = BudgetPeer(
             device=device,
             name=peer.name,

@@ -8,7 +8,6 @@ from edge.model.jobs import JobStatus
 from edge.rollout import windows
 from edge.runs import schedule
 from edge.units import DAY, HOUR, MINUTE
-from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord, JobRun
@@ -123,9 +122,9 @@ def _state(
         )
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
-        is_gone = now.container is None or not now.container.is_running
+        is_gone = not now.is_running
         # Checked here too, because a full disk may prevent saving the job's record.
-        is_flooding = now.output_bytes > MAX_JOB_OUTPUT_BYTES
+        is_flooding = now.is_output_too_large
         # Another device may hold the lease, and the hub would count "running" as a takeover.
         awaits_voters = is_gone and job.awaits_voters
         progress = tries if run.attempts > 1 else ""

@@ -359,8 +359,7 @@ class JobScheduler(Struct, kw_only=True):
         if self._waits_for_disk(slot, result.record, observed):
             return
         if result.record != before:
-            is_running = observed.container is not None and observed.container.is_running
-            if observed.output_bytes > run_mounts.MAX_JOB_OUTPUT_BYTES and not is_running:
+            if observed.is_output_too_large and not observed.is_running:
                 # Do this first: the record may need the space.
                 self.outputs.discard(self._output(slot), observed.output_bytes)
             try:
@@ -374,7 +373,7 @@ class JobScheduler(Struct, kw_only=True):
                 # The job's next owner need not repeat this run.
                 self.record_note(slot, voter_notes.encode_run_finished(last.name, last.attempts))
             self.wake_reconciler()  # later steps may be due now
-            self._sweep(job.name.partition("/")[0])
+            self._sweep(deployment_of(slot))
         for event in result.events:
             self.emit_event("run", slot, event.text, **event.parts)
 
@@ -407,7 +406,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _sweep(self, deployment: str) -> None:
         """Delete the outputs of all but each job's latest run and the `awaited_runs`."""
-        slots = [slot for slot, job in self._jobs.items() if job.name.startswith(f"{deployment}/")]
+        slots = [slot for slot in self._jobs if deployment_of(slot) == deployment]
         runs = [each.name for slot in slots for each in self.history(slot).runs[-1:]]
         run_files.prune_job_outputs(self.outputs_folder, deployment, [*runs, *self.awaited_runs])
 

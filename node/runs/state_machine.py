@@ -127,6 +127,14 @@ class JobObservation(Struct, frozen=True, kw_only=True):
     output_bytes: int = 0
     """The size of the output that the job's latest attempt has written so far."""
 
+    @property
+    def is_running(self) -> bool:
+        return self.container is not None and self.container.is_running
+
+    @property
+    def is_output_too_large(self) -> bool:
+        return self.output_bytes > MAX_JOB_OUTPUT_BYTES
+
 
 class JobEvent(Struct, frozen=True, kw_only=True):
     """An event about a job: its text and its structured fields."""
@@ -196,11 +204,9 @@ def add_manual_run(
     if message:
         name = _message_run_name(job, message)
         return record.with_run(JobRun(name=name, version=job.version, letter=message))
-    name = f"{job.name}@{schedule.format_run_time(now.wall, exactly=True)}"
     at = now.wall
-    while record.find_run(name):
+    while record.find_run(name := f"{job.name}@{schedule.format_run_time(at, exactly=True)}"):
         at += 1.0
-        name = f"{job.name}@{schedule.format_run_time(at, exactly=True)}"
     return record.with_run(JobRun(name=name, version=job.version))
 
 
@@ -243,7 +249,7 @@ def current_attempt(record: JobRecord, since_boot: float) -> JobAttempt | None:
     if run is None:
         return None
     if run.state == "running":
-        return JobAttempt(run=run.name, number=run.attempts)
+        return _last_attempt(run)
     is_ready = since_boot >= earliest_start_time(run, since_boot)
     return JobAttempt(run=run.name, number=run.attempts + 1) if is_ready else None
 
@@ -265,9 +271,7 @@ class _StateMachine(Struct, kw_only=True):
         if ended > self.record.ended:
             self.record = replace(self.record, ended=ended)
         run = self.record.unfinished_run
-        container = self.now.container
-        is_here = container is not None and container.is_running
-        if run is None or is_here:
+        if run is None or self.now.is_running:
             return
         if is_covered_by(run, ended, self.now.wall):
             self._record_end(replace(run, state="done", reason=""))
@@ -323,11 +327,11 @@ class _StateMachine(Struct, kw_only=True):
                 self._restart(run)
             return
         container = self.now.container
-        if container is None or container.attempt != JobAttempt(run=run.name, number=run.attempts):
+        if container is None or container.attempt != _last_attempt(run):
             self._fail(run, INTERRUPTED_REASON)
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
-            if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES:
+            if self.now.is_output_too_large:
                 self._store_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
             elif is_late and self.job.run.has_timeout and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
@@ -441,7 +445,7 @@ class _StateMachine(Struct, kw_only=True):
             code = min(max(container.exit_code, 0), 255)
             lasted = max(0, container.exited_at - container.started_at)
             run = replace(run, code=code, took=float(lasted))
-            if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES and not run.reason:
+            if self.now.is_output_too_large and not run.reason:
                 run = replace(run, reason=OUTPUT_TOO_LARGE_REASON)
             if code == 0 and not run.reason:
                 self._emit_result(run, "done", f"done in {run.took:.0f} s")
@@ -552,8 +556,12 @@ def _is_manual(run: JobRun, job: JobConfig) -> bool:
     return not (run.name.startswith(f"{job.name}@r") or run.due_at or run.letter)
 
 
+def _last_attempt(run: JobRun) -> JobAttempt:
+    return JobAttempt(run=run.name, number=run.attempts)
+
+
 def _has_succeeded(run: JobRun, container: Container) -> bool:
-    is_current = container.attempt == JobAttempt(run=run.name, number=run.attempts)
+    is_current = container.attempt == _last_attempt(run)
     has_exited = container.has_exited and container.state in EXITED_STATES
     return is_current and has_exited and container.exit_code == 0 and not run.reason
 

@@ -41,7 +41,7 @@ def _takeover_cause(inputs: FailoverInput, slot: Slot, device: str) -> str:
     peer = inputs.view.peers.get(device)
     if peer is None:
         return f"{device} left"
-    claim = claims.decode(device, slot, inputs.view.gossip.get(device, {}).get(slot, b""))
+    claim = claims.read_claim(inputs.view, device, slot)
     if peer.state == "alive" and claim and claim.is_offered:
         return f"{peer.name} handed it over"
     if peer.state == "alive":

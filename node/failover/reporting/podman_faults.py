@@ -4,10 +4,9 @@ Neighbours that run Tutti's first release ignore this gossip. If two devices the
 replica, `node.failover.conflicts` resolves it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 import msgspec
-from msgspec import Struct
 
 from edge.placement import NodeView
 from edge.text_utils import to_single_line
@@ -43,21 +42,3 @@ def nodes_with_podman_faults(
         device: msgspec.structs.replace(node, trouble=faults.get(device, ""))
         for device, node in nodes.items()
     }
-
-
-class PodmanFaultAnnouncer(Struct):
-    """Gossips this device's Podman fault whenever it changes."""
-
-    announce: Callable[[str, bytes], None]
-    withdraw: Callable[[str], None]
-    _announced: str = ""
-
-    def update(self, fault: str) -> None:
-        """Gossip this device's Podman error if it changed; "" withdraws it."""
-        if fault == self._announced:
-            return
-        self._announced = fault
-        if fault:
-            self.announce(GOSSIP_KEY, encode(fault))
-        else:
-            self.withdraw(GOSSIP_KEY)

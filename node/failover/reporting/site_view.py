@@ -107,7 +107,7 @@ def _peer(peer: Peer, now: float) -> dict[str, Any]:
 
 def _claimed_term(view: MeshView, slot: Slot, device: str) -> int:
     """Return the takeover counter (term) with which a neighbour claims a replica, or 0."""
-    claim = claims.decode(device, slot, view.gossip.get(device, {}).get(slot, b""))
+    claim = claims.read_claim(view, device, slot)
     return claim.term if claim else 0
 
 
@@ -144,7 +144,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
         return bool(beats)
 
     def _is_forwarder(self, view: MeshView) -> bool:
-        connected = [d for d, e in view.peers.items() if e.has_hub and e.state == "alive"]
+        connected = [d for d, e in view.peers.items() if _is_healthy(e)]
         return self.me in sorted([*connected, self.me])[:HEARTBEAT_FORWARDERS_PER_SITE]
 
 
@@ -169,8 +169,7 @@ class IndirectPeerReportTimer(Struct, kw_only=True):
 
     def is_due(self, view: MeshView, now: float) -> bool:
         """Return whether to report peer routes to the hub now; if so, record it as done."""
-        alive = {device for device, each in view.peers.items() if each.state == "alive"}
-        if self._suspected & alive and now >= self._cleared + self.interval:
+        if self._suspected & view.alive_devices and now >= self._cleared + self.interval:
             self._suspected = frozenset()
             self._cleared = now
             return True

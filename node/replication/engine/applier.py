@@ -8,7 +8,6 @@ import stat
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from types import TracebackType
 from typing import Self, assert_never
 
 from node.replication.engine import reading
@@ -48,12 +47,7 @@ class Applier:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         os.close(self._parent[1])
         os.close(self._root)
 
@@ -89,15 +83,10 @@ class Applier:
     def sync(self) -> None:
         """Make the applied operations durable."""
         if len(self._touched) > MAX_SINGLE_SYNCS:
-            self.sync_file_system()
+            _syncfs(self._root)
             return
         for path in self._touched:
             self._sync_entry(path)
-
-    def sync_file_system(self) -> None:
-        """Make everything in the folder durable, whichever process wrote it."""
-        if ctypes.CDLL(None, use_errno=True).syncfs(self._root):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
     def _sync_entry(self, path: bytes) -> None:
         descriptor = os.dup(self._root)
@@ -124,6 +113,26 @@ class Applier:
                 os.close(descriptor)
                 self._parent = (path + b"/" + name if path else name, child)
         return self._parent[1]
+
+
+@contextmanager
+def open_folder(folder: Path) -> Iterator[int]:
+    descriptor = os.open(folder, FOLDER_FLAGS)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def sync_file_system(folder: Path) -> None:
+    """Make everything in a folder durable, whichever process wrote it."""
+    with open_folder(folder) as descriptor:
+        _syncfs(descriptor)
+
+
+def _syncfs(descriptor: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
 def _kind(parent: int, name: bytes) -> str:

@@ -23,7 +23,7 @@ from edge.errors import StoreError, WireError
 from edge.units import MIB
 from node.device import checksum
 from node.replication.engine import operations, reading
-from node.replication.engine.applier import FOLDER_FLAGS, Applier
+from node.replication.engine.applier import FOLDER_FLAGS, Applier, open_folder, sync_file_system
 from node.replication.engine.jobs import DATA_FOLDER, REGROUPS_FOLDER
 from node.replication.engine.operations import (
     BATCH_MAX_BYTES,
@@ -169,18 +169,14 @@ class CopyStore:
         self.recover()  # a journal must never be applied to other data
         files.make_folder(self.data)
         if snapshot is not None:
-            with Applier(self.data) as applier:
-                applier.sync_file_system()  # the stopped containers may not have synced
+            sync_file_system(self.data)  # the stopped containers may not have synced
         self.set_snapshot(snapshot)
 
     def listing(self) -> Iterator[ListingItem]:
         """Yield the copy's entries and block digests."""
         files.make_folder(self.data)
-        descriptor = os.open(self.data, FOLDER_FLAGS)
-        try:
+        with open_folder(self.data) as descriptor:
             yield from reading.list_copy(descriptor)
-        finally:
-            os.close(descriptor)
 
     def fingerprint(self) -> int | None:
         """Return the `reading.fingerprint` of the copy, or None if its folder is gone."""
@@ -208,8 +204,7 @@ class CopyStore:
     def flush(self) -> None:
         """Write an incomplete copy to disk now, so that its commit is quick."""
         if self.snapshot is None:
-            with Applier(self.data) as applier:
-                applier.sync_file_system()
+            sync_file_system(self.data)
 
     def commit(self, snapshot: Snapshot) -> None:
         """Make the received changes part of the copy, all or none."""
@@ -250,11 +245,8 @@ class CopyStore:
 
     def tree_checksum(self, volumes: Collection[bytes] | None = None) -> int:
         """Return the `reading.tree_checksum` of the copy, or of some of its volumes."""
-        descriptor = os.open(self.data, FOLDER_FLAGS)
-        try:
+        with open_folder(self.data) as descriptor:
             return reading.tree_checksum(descriptor, volumes)
-        finally:
-            os.close(descriptor)
 
     def _read_snapshot_file(self) -> tuple[Snapshot, int | None] | None:
         with suppress(StoreError, *decoding.DECODE_ERRORS):  # the copy then counts as incomplete

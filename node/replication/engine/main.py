@@ -15,7 +15,7 @@ import socket
 import sqlite3
 import sys
 import threading
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import assert_never
 
@@ -151,10 +151,10 @@ class JobRunner:
         copy = self._state.copy.store
         controls = freezer.find_controls(job.writers)
         files.make_folder(copy.data)
-        index = CopyIndex(self._store.folder)
-        with ExitStack() as stack:
-            stack.callback(index.close)
-            applier = stack.enter_context(Applier(copy.data, keeps_set_id=True))
+        with (
+            closing(CopyIndex(self._store.folder)) as index,
+            Applier(copy.data, keeps_set_id=True) as applier,
+        ):
 
             def emit(batch: list[Operation]) -> None:
                 copy_store.require_space(copy.data, Growth().plus(batch))

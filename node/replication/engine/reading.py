@@ -166,7 +166,8 @@ def walk(
         yield child, status
         if stat.S_ISDIR(status.st_mode):
             with open_entry(descriptor, name, status) as opened:
-                yield from walk(opened[0], child) if opened else ()
+                if opened:
+                    yield from walk(opened[0], child)
 
 
 def display(path: bytes) -> str:

@@ -6,7 +6,6 @@ from which the job continues when it is repeated after a power cut.
 
 import shutil
 from contextlib import suppress
-from pathlib import Path
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -46,11 +45,14 @@ def regroup(job: RegroupJob, source: CopyStore, target: CopyStore, points: Point
             _complete(target, _plan_copy(target, job.unit, target.snapshot.volumes))
         return
     path = source.regroup_plans / target.folder.name
+    plans = StateFolder(path.parent)
+    # If the plan is damaged, both copies count as incomplete.
+    plan_file = StateFile(path.name, RegroupPlan, on_damage="ignore")
     if plan := _make_plan(job, source, target):
         target.delete()
-        StateFolder(path.parent).save(_plan_file(path), plan)
+        plans.save(plan_file, plan)
         source.set_snapshot(None)
-    plan = plan or _read_plan(path)
+    plan = plan or plans.load(plan_file)
     if source.snapshot is None and target.snapshot is None:
         _move_volumes(job, plan, source, target)
     if plan and target.snapshot is None:
@@ -107,15 +109,6 @@ def _plan_copy(source: CopyStore, unit: Unit, volumes: tuple[VolumeSpec, ...]) -
     if snapshot.is_damaged:
         return PlannedCopy(snapshot, DAMAGED_CHECKSUM)
     return PlannedCopy(snapshot, source.tree_checksum({each.name.encode() for each in volumes}))
-
-
-def _plan_file(path: Path) -> StateFile[RegroupPlan]:
-    """If the plan is damaged, both copies count as incomplete."""
-    return StateFile(path.name, RegroupPlan, on_damage="ignore")
-
-
-def _read_plan(path: Path) -> RegroupPlan | None:
-    return StateFolder(path.parent).load(_plan_file(path))
 
 
 def _move_volumes(

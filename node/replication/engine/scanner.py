@@ -117,7 +117,8 @@ class ScanPass:
         old = self._index.entry(path)
         with reading.open_entry(parent, name, listed) as opened:
             if opened is None:
-                yield from self._delete([path] if old else [])
+                if old:
+                    yield from self._delete([path])
                 return
             descriptor, status, target = opened
             if self._settler and stat.S_ISREG(status.st_mode):

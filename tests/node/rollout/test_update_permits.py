@@ -76,8 +76,7 @@ def own_intent(made: Mapping[str, bytes]) -> UpdateIntent | None:
 
 def test_lone_device_is_granted_in_one_step() -> None:
     permits = new_permits()
-    assert permits.set_pending_updates({WEB: NEW})
-    assert not permits.set_pending_updates({WEB: NEW})
+    permits.set_pending_updates({WEB: NEW})
     assert not permits.outcome.granted
     outcome = permits.step(permit_input({WEB: replica()}), [], NOW)
     assert outcome.granted == {WEB: NEW}

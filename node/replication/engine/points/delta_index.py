@@ -11,6 +11,7 @@ from itertools import groupby
 from pathlib import Path
 
 from node.replication.engine import index, reading
+from node.replication.engine.applier import open_folder
 from node.replication.engine.operations import (
     BLOCK_BYTES,
     CHUNK_BYTES,
@@ -63,7 +64,7 @@ class DeltaIndex:
 
     def old_values(self, base: Path, changes: Iterable[Operation]) -> Iterator[Record]:
         """Yield what some changes would destroy in ``base``, unless the delta has it already."""
-        with trees.open_folder(base) as root:
+        with open_folder(base) as root:
             for path, group in groupby(changes, key=lambda each: each.path):
                 yield from self._descend(root, path.split(b"/"), 1, group)
 

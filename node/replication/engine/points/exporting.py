@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from edge import files
 from edge.errors import StoreError, TemporaryError
+from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import BACKUPS_FOLDER, STAGED_FOLDER, ExportJob, JobResult
 from node.replication.engine.points import catalogue, delta_file, store, trees
@@ -27,7 +28,7 @@ def export(
         writer = TreeWriter(target.data, check=check)
         with folder.locked():
             volumes = (_export_point if job.point else _export_copy)(job, folder, writer)
-        trees.sync_file_system(target.data)
+        sync_file_system(target.data)
     except STORAGE_ERRORS:
         with suppress(*STORAGE_ERRORS):
             target.delete()

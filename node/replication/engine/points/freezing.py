@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edge import files
 from node.replication.engine import copy_store
+from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import DeleteJob, MarkJob
 from node.replication.engine.operations import Cut, Operation
@@ -56,7 +57,7 @@ def freeze(folder: PointFolder, copy: CopyStore) -> None:
             base = delta_file.random_name()
             files.make_folder(folder.path / base)
             TreeWriter(folder.path / base, copy.pending_growth).clone(copy.data, volume)
-        trees.sync_file_system(folder.path)
+        sync_file_system(folder.path)
         folder.save(_rebase(folder.draft(), copy, volume, base))
 
 

@@ -10,6 +10,7 @@ import msgspec
 from edge.units import HOUR
 from node.replication import restore_points
 from node.replication.engine import copy_store
+from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.jobs import MESSAGE_MAX_BYTES, POINTS_FOLDER, PointInfo
 from node.replication.engine.points import catalogue, trees
@@ -90,7 +91,7 @@ class PointStore:
                     volumes = {each.volume.name for each in folder.saved.chains}
                     folder.save(folder.draft().drop_points({point}, volumes, catalogue.DISK_FULL))
                     folder.save(folder.merge_dropped(folder.draft()))
-                    trees.sync_file_system(self._store)  # Btrfs frees the space only then
+                    sync_file_system(self._store)  # Btrfs frees the space only then
                     return True
         return False
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from node.replication.engine import copy_store, reading, snapshots
-from node.replication.engine.applier import FOLDER_FLAGS, Applier
+from node.replication.engine.applier import Applier, open_folder
 from node.replication.engine.copy_store import Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.operations import (
@@ -47,15 +47,6 @@ class TreeEntry(NamedTuple):
     def size(self) -> int:
         """Return a file's bytes without its holes."""
         return min(self.shape.size, self.status.st_blocks * SECTOR_BYTES)
-
-
-@contextmanager
-def open_folder(folder: Path) -> Iterator[int]:
-    descriptor = os.open(folder, FOLDER_FLAGS)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
 
 
 @contextmanager
@@ -168,11 +159,6 @@ def differences(old: Path, new: Path, volume: str, scratch: Path) -> Iterator[Op
         index.add_listing(reading.list_copy(root, names={volume.encode()}))
         volumes = {volume: str(new / volume)} if (new / volume).is_dir() else {}
         yield from ScanPass(index, lambda: None, keeps_set_id=True).changes(volumes)
-
-
-def sync_file_system(folder: Path) -> None:
-    with Applier(folder) as applier:
-        applier.sync_file_system()
 
 
 class TreeWriter(NamedTuple):

@@ -1,6 +1,7 @@
 """A device with a broken Podman gossips that, and takes over nothing."""
 
 from collections.abc import Iterable, Mapping
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -15,6 +16,7 @@ from node.failover import claims
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.reporting import podman_faults
 from node.failover.state_machine import FailoverStateMachine
+from node.failover.update_permits import GossipPublisher
 from node.lease.protocol import Voter
 from tests.support import builders
 
@@ -109,11 +111,13 @@ def test_fault_is_the_unschedulable_reason_if_all_devices_have_it():
 
 def test_fault_is_announced_and_withdrawn_once():
     gossip: list[tuple[str, bytes]] = []
-    announcer = podman_faults.PodmanFaultAnnouncer(
-        lambda key, body: gossip.append((key, body)), lambda key: gossip.append((key, b""))
+    mesh = SimpleNamespace(
+        announce=lambda key, body: gossip.append((key, body)),
+        withdraw=lambda key: gossip.append((key, b"")),
     )
+    publisher = GossipPublisher(mesh)
     for each in ("", "ä" * 100, "ä" * 100, ""):
-        announcer.update(each)
+        publisher.publish({podman_faults.GOSSIP_KEY: podman_faults.encode(each)})
     assert [(key, podman_faults.decode(body)) for key, body in gossip] == [
         (podman_faults.GOSSIP_KEY, "ä" * 64),
         (podman_faults.GOSSIP_KEY, ""),

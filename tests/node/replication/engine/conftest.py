@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from node.replication.engine import scanner
-from node.replication.engine.applier import Applier
+from node.replication.engine import applier, scanner
 from tests.support.replication import Pair, pair_in
 from tests.support.restore_points import History, new_history
 
@@ -13,7 +12,7 @@ from tests.support.restore_points import History, new_history
 @pytest.fixture(autouse=True)
 def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would wait for the writes of all other tests. The power-cut tests cover durability."""
-    monkeypatch.setattr(Applier, "sync_file_system", lambda _: None)
+    monkeypatch.setattr(applier, "_syncfs", lambda _: None)
 
 
 @pytest.fixture
