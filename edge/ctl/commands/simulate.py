@@ -33,7 +33,7 @@ FAULT_OPTIONS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
     ("boot", "NODE@TIME", "Power a device on, or restart it."),
     ("cut", "A-B@TIME", "Cut the network between A and B (A>B: one way; A alone: all its links)."),
-    ("partition", "A,B|C@TIME", "Partition the network into groups."),
+    ("partition", "A,B|C@TIME", "Partition the network. For a full split, add broker to a group."),
     ("heal", "A-B@TIME", "Restore a network link; all@TIME restores every link."),
     ("crash", "NODE@TIME", "Crash and restart a device's daemon (edge-node)."),
     ("pause", "NODE@TIME-TIME", "Freeze a device's daemon (edge-node)."),

@@ -12,7 +12,7 @@ seconds since the start of the simulation.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Literal
 
@@ -48,6 +48,8 @@ WARM_UP_SECONDS = 15.0
 """Time for the fleet to start up before the first random fault."""
 FAULT_FREE_END_SECONDS = 90.0
 """Time without faults at the end, in which the fleet must recover."""
+FULL_SPLIT_SHARE = 0.6
+"""The share of random cuts between devices that also block their path through the broker."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,6 +148,7 @@ def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...
     drawn = [_random_fault(config, rng) for _ in range(rng.randint(2, config.max_faults))]
     if config.has_voters:
         drawn += _voter_changes(config, rng)
+    drawn = [maybe_cut_uplinks(each, rng) for each in drawn]
     return tuple(sorted(drawn, key=lambda each: (each.at, each.kind, each.node)))
 
 
@@ -216,6 +219,27 @@ def random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...],
     if style == "one-way":
         return ((one, other),), f"cut {one}>{other}"
     return network.links_in_both_directions([(one, other)]), f"cut {one}-{other}"
+
+
+def maybe_cut_uplinks(fault: SimFault, rng: Random) -> SimFault:
+    """Randomly extend a cut between devices, so that only one end of each link keeps the broker.
+
+    Otherwise the broker relays their heartbeats, and neither declares the other dead.
+    """
+    hosts = sorted({host for pair in fault.pairs for host in pair})
+    if not hosts or BROKER in hosts or rng.random() >= FULL_SPLIT_SHARE:
+        return fault
+    separated = network.links_in_both_directions(fault.pairs)
+    online: list[str] = []
+    for host in rng.sample(hosts, len(hosts)):
+        if not any((host, other) in separated for other in online):
+            online.append(host)
+    offline = [each for each in hosts if each not in online]
+    return replace(
+        fault,
+        pairs=fault.pairs + network.links_of_host(BROKER, offline),
+        text=f"{fault.text} and the uplink of {','.join(offline)}",
+    )
 
 
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:

@@ -78,6 +78,7 @@ class Incidents:
             facts.now if kind in {"stop", "address", "restart", "wipe"} else facts.now + duration
         )
         fault = SimFault(kind=kind, at=facts.now, until=until, **details)
+        fault = faults.maybe_cut_uplinks(fault, self._rng)
         facts.simulation.injector.schedule_fault(fault)
         self.ends_at = max(self.ends_at, until)
         affected = {fault.node, *(host for pair in fault.pairs for host in pair)}

@@ -81,6 +81,15 @@ def test_replica_fails_over_while_the_hub_is_cut_off(run_simulate):
     assert "none: " not in output
 
 
+@pytest.mark.parametrize(("groups", "takeovers"), [("n1|n2", 0), ("n1|n2,broker", 1)])
+def test_partition_causes_a_failover_only_without_the_broker(simulate_json, groups, takeovers):
+    text = RECORDER.replace("strict", "available")
+    options = ("--site", "a:2", "--partition", f"{groups}@1s", "--for", "15s")
+    (outcome,) = simulate_json(text, *options)["replicas"]
+    assert outcome["takeovers"] == takeovers
+    assert bool(outcome["doubled_seconds"]) == bool(takeovers)
+
+
 def test_explains_why_a_replica_is_unschedulable(simulate_json):
     outcome = replicas(simulate_json(WEB, "--site", "a:3", "--kill", "n1@2s", *SHORT))["web/web.1"]
     assert outcome["nodes"] == []
