@@ -10,10 +10,9 @@ import asyncio
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct, field
 
-from edge import workers
+from edge import decoding, workers
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers import written_files
@@ -110,7 +109,9 @@ class ImageRepairer(Struct, kw_only=True):
         image_id = image.removeprefix(SHA256_PREFIX)
         command = (*workers.EXIT_WITH_PARENT_WRAPPER, *self.command, store, image_id)
         output = (await workers.run_once(command)).output
-        return msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
+        if not output:
+            return ImageDamage()
+        return decoding.decode(output, ImageDamage, "cannot read the result of the image check")
 
     def _check_ours(self, damage: ImageDamage) -> None:
         """Raise if the corrupt layer is in an image that Tutti did not pull."""

@@ -3,9 +3,9 @@
 import os
 from collections.abc import Collection, Generator, Iterable, Iterator
 
-import msgspec
 from msgspec.structs import replace
 
+from edge import decoding
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
@@ -92,7 +92,8 @@ def _read_progress(fleet: Fleet, node: str, request: RebootRequest) -> Iterator[
         try:
             while (chunk := stream.take(SILENCE_TIMEOUT)) is not None:
                 *lines, rest = (rest + chunk).split(b"\n")
-                yield from (msgspec.json.decode(line, type=RebootProgress) for line in lines)
+                for line in lines:
+                    yield decoding.decode(line, RebootProgress, f"cannot read the reply of {node}")
         except TimeoutError:
             return
         except CommandExit:

@@ -69,6 +69,13 @@ def test_corrupt_image_is_removed_at_most_once_a_day(tmp_path: Path) -> None:
     assert asyncio.run(again.repair(PULL, 0.0))
 
 
+def test_truncated_check_result_removes_nothing(tmp_path: Path) -> None:
+    repairer = new_repairer(tmp_path, IMAGE)
+    repairer.command = (sys.executable, "-c", "print('{')")
+    assert not asyncio.run(repairer.repair(PULL, 0.0))
+    assert discarded(repairer) == []
+
+
 def test_intact_image_is_kept_and_checked_once_a_day(tmp_path: Path) -> None:
     repairer = new_repairer(tmp_path)
     assert not repairer.is_check_due(IMAGE, repair.FAILURES_BEFORE_CHECK - 1, 0.0)
