@@ -24,7 +24,6 @@ READ_ONLY_CALLS = frozenset(
     {"describe", "journal", "log", "logs", "reach", "reboot-status", "volumes"}
 )
 """Calls that read only logs or status. One command may send them to thousands of devices."""
-DEPLOYMENT_STREAMS = frozenset({"deployment", "control", "secret"})
 
 
 class AuditRecord(Value, frozen=True):
@@ -44,7 +43,8 @@ class AuditRecord(Value, frozen=True):
 
     @property
     def deployment(self) -> str:
-        return _deployment_prefix(self.target)
+        name = deployment_of(self.target)
+        return name if is_name(name) else ""  # a registry login is a secret of no deployment
 
 
 class _CallTarget(msgspec.Struct, frozen=True):
@@ -116,14 +116,3 @@ def extract_secret_record(secret: Secret, sealed: envelope.Envelope) -> bytes:
     )
     record = replace(record, signatures=valid)
     return envelope.encode(record) if valid and envelope.signers(record) == signers else b""
-
-
-def stream_deployment(stream: str) -> str:
-    """Return the deployment that a document belongs to, given the document's name; "" for none."""
-    kind, _, name = stream.partition("/")
-    return _deployment_prefix(name) if kind in DEPLOYMENT_STREAMS else ""
-
-
-def _deployment_prefix(path: str) -> str:
-    name = deployment_of(path)
-    return name if is_name(name) else ""  # a registry login is a secret of no deployment

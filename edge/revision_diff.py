@@ -86,9 +86,11 @@ def format_image(image: Image) -> str:
     """
     name = image.reference.rpartition("/")[2]
     tag = f":{image.tag}" if image.tag else ""
-    details = [_short_digest(image.digest), *["via_hub"] * image.on_hub]
+    details = [_short_digest(image.digest)]
     if image.on_hub and image.reference.startswith("localhost/"):
         details = [f"{e.architecture} {_short_digest(e.image_id)}" for e in image.platforms]
+    elif image.on_hub:
+        details.append("via_hub")
     return f"{name}{tag} ({', '.join(details)})"
 
 

@@ -70,9 +70,8 @@ def replicas_using(
     deployment: Deployment, secret: str, rows: Iterable[ReplicaRow]
 ) -> list[ReplicaRow]:
     """Return the scheduled service replicas that use a secret, given by its short name."""
-    users = {
-        e.name for e in rules.services_with_secrets(deployment).values() if secret in e.secrets
-    }
+    services = rules.services_with_secrets(deployment)
+    users = {name for name, each in services.items() if secret in each.secrets}
     return [e for e in rows if e.deployment == deployment.name and e.workload in users and e.node]
 
 

@@ -209,6 +209,10 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     conditions: Annotated[tuple[ConditionRow, ...], doc("the facts in `reason`, for programs")] = ()
 
     @property
+    def full_workload_name(self) -> str:
+        return f"{self.deployment}/{self.workload}"
+
+    @property
     def is_marked_unhealthy(self) -> bool:
         """Return whether a service fails its health check, and its container is left running."""
         return self.state == "running" and not self.healthy and self.job is None

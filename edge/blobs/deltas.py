@@ -58,7 +58,7 @@ def pack_delta(blob: BinaryIO, bases: Mapping[str, BinaryIO]) -> Iterator[bytes]
     found = (each for ranges in anchored.values() for each in ranges)
     used = sorted({each[0] for each in (*found, *(match.predecessor for match in matches))})
     positions = {index: position for position, index in enumerate(used)}
-    readers = [file_reader(bases[digests[index]]) for index in used]
+    readers = [file_reader(files[index]) for index in used]
     yield packs.encode_record(Header(tuple(digests[index] for index in used)))
     offset = blob.seek(0)
     while part := blob.read(PIECE_BYTES):

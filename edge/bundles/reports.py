@@ -22,10 +22,10 @@ def seal_report(report: bytes, hub_keys: Iterable[str]) -> bytes:
 
 def open_report(box: bytes, hub_key: sealing.Opener) -> bytes | None:
     """Return the signed report in a file, or None if it is damaged or for another hub."""
-    try:
-        keys, report = msgspec.msgpack.decode(box, type=tuple[list[bytes], bytes])
-    except decoding.DECODE_ERRORS:
+    parts = decoding.try_decode(box, tuple[list[bytes], bytes], codec=decoding.MSGPACK)
+    if parts is None:
         return None
+    keys, report = parts
     for sealed_key in keys[: envelope.SIGNATURES_MAX * 2]:
         with suppress(TrustError):
             return sealing.unlock(hub_key.open(sealed_key), report)

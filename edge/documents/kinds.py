@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from edge.documents import deploy_keys, operator_signed, root_signed, upgrades, voices
 from edge.documents.base import Document, SettingsDocument
+from edge.names import deployment_of, is_name
 
 KEEP_ALL_VERSIONS = 0
 RESERVED = ("config", "claim", "grant")
@@ -113,6 +114,8 @@ SETTINGS_PREFIXES = tuple(
     if issubclass(kind.types[0], SettingsDocument)
 )
 """How the names of all `SettingsDocument` kinds begin."""
+_DEPLOYMENT_KINDS = frozenset({"deployment", "control", "secret"})
+"""The kinds whose names begin with ``KIND/DEPLOYMENT``, except for registry logins."""
 _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
 
@@ -142,6 +145,13 @@ def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
     return [
         name if recipients == "fleet" else f"{name}/{subject}" for name in kinds_for(recipients)
     ]
+
+
+def stream_deployment(stream: str) -> str:
+    """Return the deployment that the named document belongs to; "" for none."""
+    kind, _, path = stream.partition("/")
+    name = deployment_of(path)
+    return name if kind in _DEPLOYMENT_KINDS and is_name(name) else ""
 
 
 def is_shared(stream: str) -> bool:

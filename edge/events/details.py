@@ -9,14 +9,13 @@ from typing import Annotated, TypedDict
 import msgspec
 from msgspec import Meta, structs
 
-from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
+from edge.documents.kinds import stream_deployment
+from edge.names import SLOT, Counter, Seconds, deployment_of
 
 EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/reference/protocol.md."""
 KIND_MAX = 64
 SUBJECT_MAX = 256
-DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
-"""The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""
 RATE_LIMIT_GROUPS = {
     "action": "action",
     **dict.fromkeys(("replication", "damaged"), "data"),
@@ -96,10 +95,8 @@ def parse_event_subject(subject: str) -> EventFields:
     """Derive the replica ID and deployment name from an event's subject."""
     if SLOT.fullmatch(subject):
         return EventFields(slot=subject, deployment=deployment_of(subject))
-    stream, _, rest = subject.partition("/")
-    name = rest.partition("/")[0]
-    names_deployment = stream in DEPLOYMENT_DOCUMENT_KINDS and is_name(name)
-    return EventFields(deployment=name) if names_deployment else EventFields()
+    name = stream_deployment(subject)
+    return EventFields(deployment=name) if name else EventFields()
 
 
 def encode(event: DeviceEvent) -> bytes:

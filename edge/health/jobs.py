@@ -27,7 +27,7 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
             if not is_tolerated_failure(row, rows.ledger.deployments):
                 yield from _failed_run(rows, row)
             elif row.state == "failed":
-                name = f"{row.deployment}/{row.workload}"
+                name = row.full_workload_name
                 summary = f"the last run of function {name} failed on {row.node}: {row.reason}"
                 advice = f"edgectl runs {name}"
                 yield Problem(
@@ -60,7 +60,7 @@ def _failed_run(rows: FleetRows, row: ReplicaRow) -> Iterator[Problem]:
     is_obsolete = row.state == "done" or job.turn == "passed over"
     if row.state != "failed" and (job.outcome not in FAILED_OUTCOMES or is_obsolete):
         return
-    name = f"{row.deployment}/{row.workload}"
+    name = row.full_workload_name
     reason = f": {row.reason}" if row.state == "failed" and row.reason else ""
     reason = reason or (": it was interrupted" if job.outcome == "interrupted" else "")
     yield Problem(
@@ -99,7 +99,7 @@ def _missed_run(
     is_skipped = bool(started_at) and (row.state == "running" or due_at < job.ended_at)
     if now <= (due_at if is_skipped else deadline) + schedule.jitter(run, row.node):
         return
-    name = f"{row.deployment}/{row.workload}"
+    name = row.full_workload_name
     due = schedule.format_local_time(due_at, run.zone)
     place = f" on {row.node}" if row.node else ""
     cause = ": the previous run had not finished" if is_skipped else ""

@@ -51,6 +51,10 @@ def is_condition_met(
     return condition == "optional" and has_failed
 
 
+def _job_names(workloads: Mapping[str, Workload]) -> set[str]:
+    return {name for name, each in workloads.items() if each.run is not None}
+
+
 def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependency, ...]:
     """Return the workload's dependencies on the success or failure of any of these jobs."""
     known = frozenset(jobs)
@@ -145,7 +149,7 @@ def find_invalid_dependency(
 
     ``is_together`` means that all of them are placed on one device.
     """
-    job_names = [name for name, each in workloads.items() if each.run is not None]
+    job_names = _job_names(workloads)
     for name, workload in workloads.items():
         for position, need in enumerate(map(parse_dependency, workload.needs)):
             if problem := _dependency_problem(workload, need, workloads):
@@ -164,7 +168,7 @@ def find_invalid_dependency(
 
 
 def _find_split_run(
-    workloads: Mapping[str, Workload], job_names: list[str]
+    workloads: Mapping[str, Workload], job_names: set[str]
 ) -> DependencyProblem | None:
     """Find a job that depends on jobs with separate triggers, which never run together."""
     for name, workload in workloads.items():
@@ -180,7 +184,7 @@ def _find_split_run(
 
 def first_job_of_workflow(name: str, workloads: Mapping[str, Workload]) -> str:
     """Return the first job of the workflow (chain of dependent jobs) that a job is in."""
-    unvisited = {other for other, each in workloads.items() if each.run is not None}
+    unvisited = _job_names(workloads)
     while before := job_dependencies(workloads[name], unvisited):
         name = before[0].workload
         unvisited.remove(name)  # also terminates on a cycle
@@ -216,7 +220,7 @@ def inherit_job_placement(
 
     ``unplaced`` names the workloads that have no scheduling settings of their own.
     """
-    job_names = [name for name, step in workloads.items() if step.run is not None]
+    job_names = _job_names(workloads)
     result = dict(workloads)
     pending = set(unplaced)
     for start in workloads:

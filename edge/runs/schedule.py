@@ -11,7 +11,7 @@ Each device starts at its own offset within ``spread``, derived from its name.
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
-from itertools import pairwise
+from itertools import islice, pairwise
 
 from msgspec import Struct
 
@@ -54,7 +54,7 @@ def compute_schedule_status(run: Run, handled: float, now: float, node: str) -> 
     next_at = None if coming is None else coming + delay
     if newest is None:
         return ScheduleStatus(handled=handled, next_at=next_at)
-    others = sum(1 for _, _ in zip(range(MISSED_RUNS_MAX - 1), past, strict=False))
+    others = sum(1 for _ in islice(past, MISSED_RUNS_MAX - 1))
     if now - delay - newest <= run.late:
         return ScheduleStatus(due_at=newest, missed=others, handled=newest, next_at=next_at)
     return ScheduleStatus(missed=others + 1, handled=newest, next_at=next_at)

@@ -16,6 +16,7 @@ from sqlalchemy.engine import Connection
 from edge import audit, documents, envelope
 from edge.api.audit import AuditItem
 from edge.documents import CertificateRequest, Document, Secret, Voucher
+from edge.documents.kinds import stream_deployment
 from edge.errors import WireError
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import MIB
@@ -106,7 +107,7 @@ def _entry(
         at=row.at,
         stream=row.stream,
         version=getattr(document, "version", 0),
-        deployment=audit.stream_deployment(row.stream),
+        deployment=stream_deployment(row.stream),
         operator=" ".join(sorted(envelope.signers(sealed))),
         envelope=data.decode(),
     )

@@ -7,6 +7,7 @@ are on-the-wire estimates that include TLS, TCP and the acknowledgement.
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import pairwise
 
 from msgspec import Struct
 
@@ -51,12 +52,9 @@ class MqttTraffic(Struct, kw_only=True):
 def counter_increase(points: Iterable[Point]) -> float:
     """Return a counter's total increase, allowing for resets when a device boots."""
     total = 0.0
-    before = None
-    for point in points:
-        if before is not None:
-            was_reset = point.last < before
-            total += point.last if was_reset else point.last - before
-        before = point.last
+    for before, value in pairwise(point.last for point in points):
+        was_reset = value < before
+        total += value if was_reset else value - before
     return total
 
 

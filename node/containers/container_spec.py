@@ -478,7 +478,7 @@ def _collector_mounts(replica: Replica, host: HostSettings) -> list[dict[str, An
         return []
     from edge.services.log_policy import MOUNT_PATH  # noqa: PLC0415 - saves memory
 
-    name = f"{replica.deployment}/{replica.workload.name}"
+    name = replica.full_workload_name
     paths = {k: log_config.collector_folder(each, name) for k, each in host.logs._asdict().items()}
     return [
         bind_mount(path, f"{MOUNT_PATH}/{k}", SECRET_MOUNT_OPTIONS) for k, path in paths.items()

@@ -202,7 +202,7 @@ class PodmanRuntime:
             folder = container_spec.telemetry_folder(replica, self._host)
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
         if replica.workload.logs_from:
-            collector = f"{replica.deployment}/{replica.workload.name}"
+            collector = replica.full_workload_name
             log_rotation.create_collector_folders(self._host.logs, collector)
         if any(each.create for each in replica.workload.volumes):
             await run_in_thread(self._create_host_folders, replica)

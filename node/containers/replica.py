@@ -135,6 +135,10 @@ class Replica(Struct, frozen=True, kw_only=True):
         return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
+    def full_workload_name(self) -> str:
+        return f"{self.deployment}/{self.workload.name}"
+
+    @property
     def seeded_workload(self) -> Workload:
         """Return the workload with the seeds of its volumes, whose images the device needs too."""
         if not self.seeds:

@@ -199,13 +199,12 @@ class FunctionTriggers(Struct, kw_only=True):
     ) -> tuple[int, bytes]:
         """Run the function for a message; return the HTTP status and response body."""
         slot = function.slot
-        job = f"{function.deployment}/{function.workload.name}"
         try:
             number = self.runs.inbox(slot).put("", message.payload, message.request)
         except StoreError:
             return HTTPStatus.SERVICE_UNAVAILABLE, b""
         self.runs.wake_reconciler()
-        name = f"{job}@m{number}"
+        name = f"{function.full_workload_name}@m{number}"
         if is_async:
             return HTTPStatus.ACCEPTED, f"{name}\n".encode()
         self.runs.awaited_runs.add(name)

@@ -93,11 +93,6 @@ class ImageRemoval(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
-def replica_image_ids(replicas: Iterable[Replica], architecture: str) -> set[str]:
-    """Return the IDs of all images that the replicas use."""
-    return {image for each in replicas for image in container_spec.image_ids(each, architecture)}
-
-
 def retained_images(
     inputs: RetentionInput, architecture: str, used: Iterable[str] = ()
 ) -> RetainedImages:
@@ -107,7 +102,8 @@ def retained_images(
     revisions = [inputs.revisions.get((each.deployment, each.version)) for each in inputs.places]
     signed = _images((*newest, *filter(None, revisions)), architecture)
     needed = {*used, *map(inputs.resolve_id, signed)}
-    needed |= replica_image_ids(inputs.replicas, architecture)
+    for replica in inputs.replicas:
+        needed.update(container_spec.image_ids(replica, architecture))
     spare: set[str] = set()
     for each in newest:
         rollback = inputs.revisions.get((each.name, each.fallback))

@@ -364,7 +364,7 @@ class _Planner:
         A container can change roles (standby to active, green to blue), and must not be acted on
         twice.
         """
-        same = {key, _counterpart_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
+        same = {key, _other_side_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
     def _missing_image(self, replica: Replica) -> str | None:
@@ -507,7 +507,7 @@ class _Planner:
     def _record_of(self, replica: Replica) -> RestartRecord:
         """Return a replica's restart history, from either side of a blue-green rollout."""
         subject = self._subject(replica)
-        known = (self.history.get(each) for each in (replica.key, _counterpart_key(replica.key)))
+        known = (self.history.get(each) for each in (replica.key, _other_side_key(replica.key)))
         same = (each for each in known if each is not None and each.subject == subject)
         return next(same, RestartRecord(subject=subject))
 
@@ -535,7 +535,7 @@ def _is_run(container: Container) -> bool:
     return container.attempt is not None and container.started_at > 0
 
 
-def _counterpart_key(key: str) -> str:
+def _other_side_key(key: str) -> str:
     """Return the key of the same replica's other side in a blue-green rollout."""
     green = key.removesuffix(BLUE_KEY_SUFFIX)
     return f"{key}{BLUE_KEY_SUFFIX}" if key == green else green

@@ -15,6 +15,7 @@ from edge.api.audit import AuditItem
 from edge.ctl.audit import details, signers
 from edge.ctl.audit.signers import SignerInfo
 from edge.documents import Document, Node, Trust
+from edge.documents.kinds import stream_deployment
 from edge.errors import WireError
 from edge.trust import Ledger, grants
 
@@ -130,7 +131,7 @@ def _document_entry(document: Document, chain: Sequence[Trust]) -> AuditEntry:
         action=kind,
         subject=stream_subject(document.stream),
         revision=getattr(document, "version", 0),
-        deployment=audit.stream_deployment(document.stream),
+        deployment=stream_deployment(document.stream),
         node=document.name if isinstance(document, Node) else "",
         detail=details.describe_document(document, chain),
     )

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from edge import audit
 from edge.ctl.audit import entries
 from edge.ctl.audit.entries import AuditEntry
+from edge.documents.kinds import stream_deployment
 from edge.trust import Head
 
 UNNUMBERED_STREAMS = ("assignment/", "beacon", "certificate/", "member/", "plan/", "voucher/")
@@ -62,7 +62,7 @@ def select_entries(
     for subject in sorted(revisions.keys() | newest.keys()):
         times = revisions.get(subject, {})
         times[max([newest.get(subject, 0), *times]) + 1] = math.inf  # the next revision
-        if wanted.deployment in {"", audit.stream_deployment(subject)}:
+        if wanted.deployment in {"", stream_deployment(subject)}:
             yield from _find_gaps(subject, times, wanted)
 
 
@@ -72,7 +72,7 @@ def _find_gaps(
     """Yield the gaps between revisions, given the time at which each was signed."""
     previous = 0
     previous_at = -math.inf
-    deployment = audit.stream_deployment(subject)
+    deployment = stream_deployment(subject)
     for revision, at in sorted(times.items()):
         start, end = sorted((previous_at, at))
         if revision > previous + 1 and wanted.since <= end and start < wanted.until:

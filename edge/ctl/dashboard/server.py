@@ -111,7 +111,8 @@ def listen(
     if not PROC_NET_TCP.exists() and not LSOF.exists():
         problem = f"cannot identify the browser's user without {PROC_NET_TCP} or {LSOF}"
         raise ConfigError(f"{problem}; create a share link with `edgectl dashboard --phone`")
-    for candidate in (DEFAULT_PORT, 0) if port is None else (port,):
+    candidates = (DEFAULT_PORT, 0) if port is None else (port,)
+    for candidate in candidates:
         try:
             return DashboardServer(candidate, hub, on_link, allowed_uid)
         except OSError as error:

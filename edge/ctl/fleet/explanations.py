@@ -52,8 +52,7 @@ class Explanation(Struct, frozen=True, kw_only=True):
 
 def replica_matches_name(row: ReplicaRow, name: str) -> bool:
     """Return whether ``name`` refers to a replica, its workload or its deployment."""
-    workload = f"{row.deployment}/{row.workload}"
-    return name in {row.deployment, row.workload, workload, row.slot, row.replica}
+    return name in {row.deployment, row.workload, row.full_workload_name, row.slot, row.replica}
 
 
 def explain_replicas(

@@ -84,7 +84,7 @@ def device_usage(row: FiguresRow) -> DeviceUsage:
 
 def workload_metric_keys(rows: Iterable[ReplicaRow]) -> list[str]:
     """Return the names of the metrics that hold these replicas' usage."""
-    names = sorted({f"{row.deployment}/{row.workload}" for row in rows})
+    names = sorted({row.full_workload_name for row in rows})
     return [f"{workload}/{key}" for workload in names for key in WORKLOAD_METRICS]
 
 

@@ -63,8 +63,8 @@ def check_connectivity(
     is_open = (owner, name) in policy.fleet_wide_services(deployments)
     copies = tuple(replicas)
     devices = tuple(nodes)
-    calling = [row for row in copies if row.node and _workload(row) == caller]
-    called = [row for row in copies if _workload(row) == service]
+    calling = [row for row in copies if row.node and row.full_workload_name == caller]
+    called = [row for row in copies if row.full_workload_name == service]
     return (
         *_check_policy(deployments, caller, service),
         _check_service(deployments, service, called),
@@ -99,11 +99,10 @@ def _check_service(deployments: DeploymentsByName, service: str, called: Replica
     unhealthy = [row for row in called if not row.healthy]
     others = f", not healthy: {_format_locations(unhealthy)}" if unhealthy else ""
     owner, _, name = service.partition("/")
-    workloads = deployments[owner].workloads
-    is_probed = any(each.health for each in workloads if each.name == name)
+    workload = deployments[owner].workloads_by_name[name]
     advice = f"the service has no health check; see `edgectl logs {service}` to check it is up"
     text = f"healthy: {_format_locations(healthy)}{others}"
-    return passed_finding("service", text, "" if is_probed else advice)
+    return passed_finding("service", text, "" if workload.health else advice)
 
 
 def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
@@ -153,10 +152,6 @@ def _check_firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[
             finding = problem_finding if is_problem else warning_finding
             command = firewalls.allow_containers_command(row.firewall)
             yield finding("firewall", text, f"on {row.name}: {command}")
-
-
-def _workload(row: ReplicaRow) -> str:
-    return f"{row.deployment}/{row.workload}"
 
 
 def _format_locations(rows: ReplicaRows) -> str:

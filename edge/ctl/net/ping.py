@@ -50,7 +50,7 @@ def pick_source_replicas(rows: Iterable[ReplicaRow], workload: str) -> tuple[Rep
     """Return the replicas of a workload to test from, one on each device."""
     by_node: dict[str, ReplicaRow] = {}
     for row in rows:
-        if f"{row.deployment}/{row.workload}" == workload and row.node:
+        if row.full_workload_name == workload and row.node:
             by_node.setdefault(row.node, row)
     return tuple(by_node.values())[:MAX_SOURCE_REPLICAS]
 

@@ -46,7 +46,7 @@ def service_rows(
     """Return every service of the fleet, sorted by name."""
     copies: dict[str, list[ReplicaRow]] = {}
     for row in replicas:
-        copies.setdefault(f"{row.deployment}/{row.workload}", []).append(row)
+        copies.setdefault(row.full_workload_name, []).append(row)
     services = {service.name: service for service in policy.list_services(deployments)}
     others = _callers(deployments)
     callers = {

@@ -12,7 +12,7 @@ from edge.text_utils import join_truncated
 ReplicaRows = tuple[ReplicaRow, ...]
 REPLICA_NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (
     lambda row: (row.slot, names.replica_of(row.slot)),
-    lambda row: (f"{row.deployment}/{row.workload}",),
+    lambda row: (row.full_workload_name,),
     lambda row: (row.deployment,),
     lambda row: (row.workload,),
 )
@@ -38,7 +38,7 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     Raises if the name matches several workloads.
     """
     matches = matching_replicas(rows, text)
-    workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
+    workloads = {each.full_workload_name: None for each in matches}
     if len(workloads) > 1:
         problem = f"cannot choose a workload: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")

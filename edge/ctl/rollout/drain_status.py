@@ -74,10 +74,10 @@ def _log_producers(
     collector: ReplicaRow, rows: Iterable[ReplicaRow], deployments: Mapping[str, Deployment]
 ) -> list[str]:
     """Return the workloads on a replica's device whose logs it forwards."""
-    name = f"{collector.deployment}/{collector.workload}"
+    name = collector.full_workload_name
     if not (readable := log_policy.readable_workloads(deployments, name)):
         return []
-    local = {f"{row.deployment}/{row.workload}" for row in rows if row.node == collector.node}
+    local = {row.full_workload_name for row in rows if row.node == collector.node}
     return sorted(local & readable.keys())
 
 

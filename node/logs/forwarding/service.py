@@ -63,7 +63,7 @@ class LogForwarder(OptionalService):
         """
         agent = self._agent
         replicas = (*agent.replicas(), *agent.blue_replicas())
-        names = {f"{e.deployment}/{e.workload.name}" for e in replicas if e.workload.logs_from}
+        names = {e.full_workload_name for e in replicas if e.workload.logs_from}
         readable = {e: log_policy.readable_workloads(agent.ledger.deployments, e) for e in names}
         for collector in names:
             with suppress(OSError):  # the container's start or the next copy reports it
@@ -148,7 +148,7 @@ class LogForwarder(OptionalService):
             return
         used = {f"{each.deployment}/{each.workload}" for each in observed.containers}
         replicas = (*self._agent.replicas(), *self._agent.standby_replicas())
-        used |= {f"{each.deployment}/{each.workload.name}" for each in replicas}
+        used |= {each.full_workload_name for each in replicas}
         for folder in self._folders:
             for collector in set(mirror.stored_collectors(folder)) - used:
                 with suppress(OSError):
