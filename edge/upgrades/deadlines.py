@@ -2,7 +2,8 @@
 
 WATCHDOG_MIN_GRACE = 120.0
 """Seconds after the deadline in which the updater can roll back, and keep the log."""
-BOOT_TRIES = 2
+BOOT_ATTEMPTS = 2
+"""One power cut does not fail a trial, and a system that hangs costs only two timeouts."""
 RESTART_TIME = 420.0
 """Seconds for the shutdown, and for the old release to start again."""
 
@@ -14,4 +15,4 @@ def watchdog_timeout(deadline: float) -> float:
 
 def max_downtime(deadline: float, *, reboots: bool) -> float:
     """Return the seconds until the old release runs again, if the new one hangs at every try."""
-    return (BOOT_TRIES * watchdog_timeout(deadline) if reboots else deadline) + RESTART_TIME
+    return (BOOT_ATTEMPTS * watchdog_timeout(deadline) if reboots else deadline) + RESTART_TIME

@@ -42,6 +42,11 @@ def release_id(release: Release) -> str:
     return release_index(release).image_id
 
 
+def release_id_or_empty(release: Release | None) -> str:
+    """Return a release's ID, or "" for None, which stands for a release from apt or pip."""
+    return release_id(release) if release else ""
+
+
 def find_release(upgrade: Upgrade, system: str, architecture: str) -> Release | None:
     """Return the release that an upgrade has for one kind of device."""
     key = (system, architecture)

@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from edge import files
 from edge.install import system
+from edge.upgrades.deadlines import BOOT_ATTEMPTS
 
 ROOT_PARAMETER = "root=PARTLABEL=tutti-root-"
-BOOT_ATTEMPTS = 2
-"""One power cut does not fail a trial, and a system that hangs costs only two timeouts."""
+OTHER_SLOT = {"a": "b", "b": "a"}
 
 
 class BootLoader(Protocol):

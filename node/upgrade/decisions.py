@@ -74,13 +74,12 @@ def build_status(inputs: UpgradeInput, step: Step) -> UpgradeStatus:
     """Return the status for the hub. An attempt that is under way keeps its own upgrade number."""
     record = inputs.record
     upgrade = inputs.upgrade
-    is_current = upgrade is not None and record.phase not in {"trial", "control"}
-    target = upgrade.target if upgrade and is_current else record.target
-    is_started = (record.target, record.is_revert) == (target, step.is_revert)
+    target = upgrade.target if upgrade and not record.is_checking_health else record.target
+    is_started = record.is_for(target, is_revert=step.is_revert)
     return UpgradeStatus(
         system=record.system,
         architecture=record.architecture,
-        release=_running_id(record),
+        release=releases.release_id_or_empty(record.running),
         capacity=record.capacity,
         target=target,
         is_revert=step.is_revert,
@@ -92,11 +91,8 @@ def build_status(inputs: UpgradeInput, step: Step) -> UpgradeStatus:
 
 def is_rolling_back(record: Record) -> bool:
     """Return whether a trial has failed, and the failed release has not been stopped yet."""
-    return record.phase in {"control", "failed"} and _running_id(record) == record.candidate
-
-
-def _running_id(record: Record) -> str:
-    return releases.release_id(record.running) if record.running else ""
+    has_failed = record.phase in {"control", "failed"}
+    return has_failed and releases.release_id_or_empty(record.running) == record.candidate
 
 
 def _must_revert(inputs: UpgradeInput, upgrade: Upgrade) -> bool:
@@ -154,11 +150,10 @@ def _outdated_reason(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -
 def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> Step:
     record = inputs.record
     permit = inputs.permit
-    key = (upgrade.target, is_revert)
     if not inputs.is_authorised:
         reason = "the operator who signed the upgrade is no longer authorised; sign a new one"
         return Step(UpgradeState.BLOCKED, reason, is_revert=is_revert)
-    if (record.target, record.is_revert) != key or record.phase != "staged":
+    if not record.is_for(upgrade.target, is_revert=is_revert) or record.phase != "staged":
         return Step(UpgradeState.DOWNLOADING, action="stage", is_revert=is_revert)
     reason = inputs.blocker
     if not (inputs.is_window_open or is_revert):
@@ -167,7 +162,7 @@ def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> 
         reason = "waiting for the hub"
     if reason:
         return Step(UpgradeState.WAITING, reason, is_revert=is_revert)
-    expected = (*key, record.attempts + 1)
+    expected = (upgrade.target, is_revert, record.attempts + 1)
     if permit is None or (permit.target, permit.is_revert, permit.attempt) != expected:
         return Step(UpgradeState.READY, record.reason, is_revert=is_revert)
     return Step(UpgradeState.INSTALLING, action="activate", is_revert=is_revert)

@@ -149,7 +149,10 @@ def main() -> None:
     """Run the job on standard input."""
     job = msgspec.json.decode(sys.stdin.buffer.read(), type=DownloadJob)
     try:
-        download(job) if job.blobs else check(job)
+        if job.blobs:
+            download(job)
+        else:
+            check(job)
     except (EdgeError, OSError) as error:
         _print("error", str(error))
         sys.exit(1)

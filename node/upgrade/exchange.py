@@ -1,6 +1,5 @@
 """Reads and writes the files of `node.upgrade.messages`."""
 
-import os
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
@@ -46,7 +45,7 @@ class Exchange(Struct, frozen=True):
 
     def read_record(self) -> Record | None:
         """Return the updater's state, or None if it has never run or the file is damaged."""
-        return _read(self.updater_folder / "record.json", Record)
+        return read_json(self.updater_folder / "record.json", Record)
 
     def write_record(self, record: Record) -> None:
         """Save the updater's state durably. On a full disk, overwrite the file in place."""
@@ -55,17 +54,15 @@ class Exchange(Struct, frozen=True):
         try:
             files.write(path, content + RECORD_PADDING)
         except StoreError:
-            with suppress(OSError), path.open("r+b") as file:
+            with suppress(OSError, StoreError):
                 if len(content) <= (size := path.stat().st_size):
-                    file.write(content.ljust(size))
-                    file.flush()
-                    os.fsync(file.fileno())
+                    files.overwrite(path, content.ljust(size))
                     return
             raise
 
     def read_health(self) -> Health | None:
         """Return the daemon's last health snapshot since boot, if any."""
-        return _read(self.settings.run / "health.json", Health)
+        return read_json(self.settings.run / "health.json", Health)
 
     def read_events(self) -> list[journal.Event]:
         """Return the daemon's event log; it is empty if it cannot be read."""
@@ -85,12 +82,13 @@ class Exchange(Struct, frozen=True):
 
     def take_request(self) -> Request | None:
         """Return and remove the daemon's request, if there is a valid one."""
-        request = _read(self.request_file, Request)
+        request = read_json(self.request_file, Request)
         files.remove(self.request_file)
         return request
 
 
-def _read(path: Path, shape: type[MessageT]) -> MessageT | None:
-    with suppress(StoreError, *decoding.DECODE_ERRORS):
-        return msgspec.json.decode(files.read(path, at_most=MIB) or b"", type=shape)
+def read_json(path: Path, shape: type[MessageT]) -> MessageT | None:
+    """Return a file's content, or None if it is missing, unreadable or malformed."""
+    with suppress(StoreError):
+        return decoding.try_decode(files.read(path, at_most=MIB) or b"", shape)
     return None

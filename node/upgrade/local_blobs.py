@@ -33,7 +33,7 @@ def remove_unused(exchange: Exchange, upgrade: Upgrade | None) -> None:
     Call it when the upgrade or the updater's record has changed, but not during a download.
     """
     record = exchange.read_record()
-    if record is None or record.phase in {"trial", "control"}:
+    if record is None or record.is_checking_health:
         return
     listed = upgrade.releases if upgrade and upgrade.action != "abort" else ()
     if record.system == releases.PACKAGE_SYSTEM:  # the fallback is the base after an abort
@@ -49,8 +49,12 @@ def remove_all_except(exchange: Exchange, kept: Iterable[Release | None]) -> Non
     names = {exchange.blob_file(e.digest).name for each in kept if each for e in each.blobs}
     with suppress(OSError):
         for path in exchange.blob_file("any").parent.iterdir():
-            if path.stem not in names:
-                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            if path.stem in names:
+                continue
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
 
 
 def _slot_blobs(release: Release, partitions: Path) -> Iterator[tuple[str, StoredFile]]:

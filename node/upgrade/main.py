@@ -89,11 +89,11 @@ def _find_environment() -> Path:
 
 def _await_guard(run: Path) -> bool:
     since = _clock()
-    while (
-        not (has_heartbeat := LeaseGuard(run).has_seen(since)) and _clock() < since + GUARD_TIMEOUT
-    ):
+    while not LeaseGuard(run).has_seen(since):
+        if _clock() >= since + GUARD_TIMEOUT:
+            return False
         _sleep(0.2)
-    return has_heartbeat
+    return True
 
 
 def _clock() -> float:

@@ -79,3 +79,12 @@ class Record(Struct, frozen=True, kw_only=True):
     """The ID of the last request that the updater has finished."""
     error: str = ""
     """Why that request failed; "" if it succeeded."""
+
+    @property
+    def is_checking_health(self) -> bool:
+        """Return whether the updater watches the daemon: on trial, or after the rollback."""
+        return self.phase in {"trial", "control"}
+
+    def is_for(self, target: int, *, is_revert: bool) -> bool:
+        """Return whether the record describes this upgrade, in this direction."""
+        return self.target == target and self.is_revert == is_revert

@@ -1,23 +1,23 @@
 """Installs releases of the daemon beside its Debian package or pip installation."""
 
-import hashlib
 import shutil
 import sysconfig
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, files
+from edge import files
+from edge.blobs.image_index import sha256_digest
 from edge.documents.upgrades import Release
-from edge.errors import ConfigError, StoreError
+from edge.errors import ConfigError
 from edge.install import depends, system, unpack
 from edge.install.release_store import NODE_STORE, ReleaseStore, read_link, write_link
 from edge.units import MIB
 from edge.upgrades import releases
 from node.upgrade import self_test
+from node.upgrade.exchange import read_json
 from node.upgrade.installer import Installed
 
 PROGRAM = "edge-node"
@@ -27,7 +27,6 @@ PACKAGE_VENV = "/usr/lib/tutti-node"
 RELEASE_FILE = "release.json"
 ARCHITECTURES = {"x86_64-linux-gnu": "amd64", "aarch64-linux-gnu": "arm64"}
 """By Python's platform, because a 64-bit kernel may run a 32-bit system."""
-RESTARTS_MAX = 3
 GUARD_FILES = ("lease/guard.sh", f"systemd/{GUARD_UNIT}")
 
 
@@ -81,11 +80,7 @@ class PackageInstaller(Struct, frozen=True, kw_only=True):
 
     def find_fault(self, pid: int) -> str:  # noqa: ARG002
         """Return a message if the daemon is in a crash loop."""
-        with suppress(ConfigError, ValueError):  # if systemd is busy, the next poll asks again
-            count = self.run_command("systemctl", "show", "--value", "-pNRestarts", DAEMON_UNIT)
-            if int(count) >= RESTARTS_MAX:
-                return f"edge-node crashed {int(count)} times"
-        return ""
+        return self_test.find_crash_loop(self.run_command)
 
     def self_test(self) -> None:
         """Run the release's dry run, and switch to its lease guard if that has changed.
@@ -136,13 +131,10 @@ def _read_blob(release: Release, blobs: Mapping[str, Path]) -> bytes:
     if blob is None:
         raise ConfigError("the release contains no package")
     data = files.read(blobs[blob.name], at_most=blob.size) or b""
-    if f"sha256:{hashlib.sha256(data).hexdigest()}" != blob.digest:
+    if sha256_digest(data) != blob.digest:
         raise ConfigError(f"the download {blobs[blob.name]} is missing or damaged")
     return data
 
 
 def _read_release(venv: Path | None) -> Release | None:
-    with suppress(StoreError, *decoding.DECODE_ERRORS):
-        content = files.read(venv / RELEASE_FILE, at_most=MIB) if venv else None
-        return msgspec.json.decode(content or b"", type=Release)
-    return None
+    return read_json(venv / RELEASE_FILE, Release) if venv else None

@@ -6,7 +6,6 @@ The client repeats the call with the same ID until the device is back. One ID re
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Literal
 
 import msgspec
 from msgspec import Struct
@@ -82,7 +81,7 @@ class Reboot(Struct):
     async def send_periodically(self) -> None:
         """Send the progress until cancelled."""
         while True:
-            await self.stream.send(msgspec.json.encode(self.progress) + b"\n")
+            await self._send(self.progress)
             await asyncio.sleep(POLL_INTERVAL)
 
     async def go_down(self) -> None:
@@ -91,14 +90,14 @@ class Reboot(Struct):
             if self.is_requested:  # by an earlier call, whose connection broke
                 return
             record = self.exchange.read_record()
-            if record and record.phase in {"trial", "control"}:
+            if record and record.is_checking_health:
                 raise ConfigError("cannot reboot during an upgrade; see edgectl upgrade status")
             blocker = await self.coordinator.find_blocker(reboots=True)
             delay = POLL_INTERVAL
             if self.is_updater_busy():
                 blocker = UPDATER_BUSY
             if not blocker:
-                self._set_progress("preparing")
+                self.progress = RebootProgress(state="preparing")
                 blocker = await self.coordinator.begin(reboots=True, seconds=REBOOT_DEADLINE)
                 delay = RETRY_DELAY
             if not blocker and self.is_updater_busy():  # a download ended during the handover
@@ -106,7 +105,7 @@ class Reboot(Struct):
                 blocker = UPDATER_BUSY
             if not blocker:
                 break
-            self._set_progress("waiting", blocker)
+            self.progress = RebootProgress(state="waiting", reason=blocker)
             await asyncio.sleep(delay)
         try:
             files.write_without_fsync(self._marker, self.request.id.encode())
@@ -131,7 +130,7 @@ class Reboot(Struct):
         """Report the shutdown, or after the boot the recovery of the replicas."""
         is_old_boot = self.is_requested
         while self.coordinator.is_down:
-            await self._send("rebooting" if is_old_boot else "recovering")
+            await self._send(RebootProgress(state="rebooting" if is_old_boot else "recovering"))
             await asyncio.sleep(POLL_INTERVAL / 4)
         if is_old_boot:
             record = self.exchange.read_record()
@@ -139,12 +138,8 @@ class Reboot(Struct):
             advice = "see edgectl logs --system --unit edge-upgrade"
             problem = error or "the updater is busy or does not work"
             raise ConfigError(f"cannot reboot: {problem}; {advice}")
-        await self._send("back")
+        unhealthy = self.coordinator.site.unhealthy_replicas()
+        await self._send(RebootProgress(state="back", replicas=unhealthy))
 
-    async def _send(self, state: Literal["rebooting", "recovering", "back"]) -> None:
-        unhealthy = self.coordinator.site.unhealthy_replicas() if state == "back" else ()
-        progress = RebootProgress(state=state, replicas=unhealthy)
+    async def _send(self, progress: RebootProgress) -> None:
         await self.stream.send(msgspec.json.encode(progress) + b"\n")
-
-    def _set_progress(self, state: Literal["waiting", "preparing"], reason: str = "") -> None:
-        self.progress = RebootProgress(state=state, reason=reason)

@@ -6,7 +6,6 @@ It polls only while a step is under way. Otherwise it sleeps until the daemon's 
 import asyncio
 import os
 from contextlib import suppress
-from functools import partial
 from typing import Literal
 
 from msgspec.structs import replace
@@ -56,7 +55,8 @@ class UpgradeService(OptionalService):
         self._retry_at = 0.0
         self._retry_delay = RETRY_MIN
         self._is_switching = False
-        self._is_asking = False
+        self.is_updater_busy = False
+        """Whether the updater works on a request. It handles only one at a time."""
         self._can_download = False
         self._failed_tests: dict[str, str] | None = None
         """The result of the system tests; None before they have run."""
@@ -67,11 +67,6 @@ class UpgradeService(OptionalService):
         self._follow_trial()
         inputs = self._inputs()
         self.status = decisions.build_status(inputs, decisions.next_step(inputs))
-
-    @property
-    def is_updater_busy(self) -> bool:
-        """Return whether the updater works on a request. It handles only one at a time."""
-        return self._is_asking
 
     def allows_network_fallback(self) -> bool:
         """Return False if this release needs the fallback and its predecessor did not.
@@ -105,12 +100,16 @@ class UpgradeService(OptionalService):
         self._follow_trial()
         inputs = self._inputs()
         step = decisions.next_step(inputs)
-        is_checked = self._record.phase in {"trial", "control"}
+        is_checked = self._record.is_checking_health
         if self._task and self._task.done():
             self._task = None
         if is_checked:
             self._write_health(tasks)
-        elif self._is_switching and self._is_asking and not context.exchange.request_file.exists():
+        elif (
+            self._is_switching
+            and self.is_updater_busy
+            and not context.exchange.request_file.exists()
+        ):
             return POLL_INTERVAL  # the updater has taken the request, so it is too late to cancel
         else:
             await self._cancel_outdated_task(inputs, step)
@@ -167,7 +166,10 @@ class UpgradeService(OptionalService):
 
     async def _perform(self, upgrade: Upgrade, step: Step) -> None:
         try:
-            await (self._activate if step.action == "activate" else self._stage)(upgrade, step)
+            if step.action == "activate":
+                await self._activate(upgrade, step)
+            else:
+                await self._stage(upgrade, step)
         except (EdgeError, OSError) as error:
             self._error = str(error) or type(error).__name__
             self._retry_at = self._context.clock() + self._retry_delay
@@ -209,10 +211,16 @@ class UpgradeService(OptionalService):
         exchange = self._context.exchange
         clock = self._context.clock
         name = os.urandom(8).hex()
-        request = partial(Request, id=name, target=upgrade.target, is_revert=step.is_revert)
-        exchange.write_request(request(action=action, baseline=baseline))
+        request = Request(
+            id=name,
+            action=action,
+            target=upgrade.target,
+            is_revert=step.is_revert,
+            baseline=baseline,
+        )
+        exchange.write_request(request)
         began_at = clock()
-        self._is_asking = True
+        self.is_updater_busy = True
         try:
             while self._record.request != name:
                 is_staging = action == "stage" and not exchange.request_file.exists()
@@ -221,7 +229,7 @@ class UpgradeService(OptionalService):
                 await asyncio.sleep(POLL_INTERVAL / 4)
                 self._record = exchange.read_record() or self._record
         finally:
-            self._is_asking = False
+            self.is_updater_busy = False
             with suppress(StoreError):
                 files.remove(exchange.request_file)
         if self._record.error:
@@ -241,8 +249,7 @@ class UpgradeService(OptionalService):
             self._is_down = False
             context.agent.intake.schema_limit = 0
             context.downtime().end()
-        is_checked = record.phase in {"trial", "control"}
-        context.hub.prefers_direct = is_checked and record.baseline.hub == "direct"
+        context.hub.prefers_direct = record.is_checking_health and record.baseline.hub == "direct"
 
     def _write_health(self, tasks: asyncio.TaskGroup) -> None:
         if self._task is None and (self._tests_to_repeat() or not self._can_download):

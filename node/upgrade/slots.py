@@ -8,7 +8,6 @@ import hashlib
 import os
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -23,7 +22,7 @@ from edge.upgrades import deadlines, releases
 from edge.upgrades.tryboot import AUTOBOOT_FILE
 from node.boot.bootcount import TRIAL_PARAMETER
 from node.upgrade import boot_loader, self_test
-from node.upgrade.boot_loader import ROOT_PARAMETER, BootLoader, SystemdBoot
+from node.upgrade.boot_loader import OTHER_SLOT, ROOT_PARAMETER, BootLoader, SystemdBoot
 from node.upgrade.installer import Installed
 from node.upgrade.tryboot import Tryboot
 
@@ -31,7 +30,6 @@ SYSTEM_FILE = Path("/usr/lib/tutti/system.json")
 """Exists only on a device that runs one of Tutti's images."""
 WATCHDOG_FILE = "run/tutti-trial/armed"
 """Created by the initrd. The boot watchdog resets the device if it still exists at the timeout."""
-RESTARTS_MAX = 3
 
 
 def running_slot(cmdline: str) -> str:
@@ -52,7 +50,7 @@ class SlotInstaller:
         self._esp = root / "efi"
         self._cmdline = (root / "proc/cmdline").read_text()
         self._running = running_slot(self._cmdline)
-        self._other = "b" if self._running == "a" else "a"
+        self._other = OTHER_SLOT[self._running]
         is_pi = (self._esp / AUTOBOOT_FILE).exists()
         self._loader = loader or (Tryboot(root, self._running) if is_pi else SystemdBoot(self._esp))
 
@@ -90,9 +88,10 @@ class SlotInstaller:
         boot_loader.write_file(self._release_file(self._other), msgspec.json.encode(release))
 
     def stage_previous(self) -> Release | None:
-        if not self._loader.saved_cmdline(self._other) and not self._release(self._other):
+        release = self._release(self._other)
+        if not self._loader.saved_cmdline(self._other) and not release:
             raise ConfigError(f"cannot go back: slot {self._other} holds no system")
-        if release := self._release(self._other):  # Tutti 0.2.0 did not record its digests
+        if release:  # Tutti 0.2.0 did not record its digests
             targets = self._targets(release)
             for blob in release.blobs:
                 _verify(targets[blob.name], blob, "the previous system is damaged")
@@ -109,13 +108,7 @@ class SlotInstaller:
         self._loader.start_trial(self._other, trial, self._running)
 
     def find_fault(self, pid: int) -> str:
-        if pid:
-            return ""
-        query = ("systemctl", "show", "--value", "--property=NRestarts", "edge-node.service")
-        with suppress(ConfigError, ValueError):
-            if (restarts := int(system.run_command(*query))) >= RESTARTS_MAX:
-                return f"edge-node crashed {restarts} times"
-        return ""
+        return "" if pid else self_test.find_crash_loop(system.run_command)
 
     def self_test(self) -> None:
         self_test.run_check(sys.executable)

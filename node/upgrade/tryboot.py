@@ -16,9 +16,7 @@ from edge.errors import Damaged
 from edge.install import system
 from edge.upgrades import releases, tryboot
 from node.boot.bootcount import TRIAL_PARAMETER
-from node.upgrade.boot_loader import ROOT_PARAMETER
-
-OTHER_SLOT = {"a": "b", "b": "a"}
+from node.upgrade.boot_loader import OTHER_SLOT, ROOT_PARAMETER
 
 
 class Tryboot(Struct, frozen=True):

@@ -69,12 +69,13 @@ class Updater(Struct, kw_only=True):
             self.installer.roll_back()
         installed = self.installer.inspect()
         record = self.record
-        is_candidate = _id_of(installed.running) == record.candidate
+        running_id = releases.release_id_or_empty(installed.running)
+        is_candidate = running_id == record.candidate
         if installed.is_on_trial and is_candidate and record.phase in {"control", "failed"}:
             self._roll_back()
             return
         if installed.is_on_trial:
-            self._try_to_save(replace(record, phase="trial", candidate=_id_of(installed.running)))
+            self._try_to_save(replace(record, phase="trial", candidate=running_id))
             self._run_trial()
         elif record.phase == "trial" and is_candidate:
             self._commit()
@@ -104,8 +105,7 @@ class Updater(Struct, kw_only=True):
 
     def _stage(self, request: Request, upgrade: Upgrade) -> None:
         record = self.record
-        key = (request.target, request.is_revert)
-        is_same = (record.target, record.is_revert) == key
+        is_same = record.is_for(request.target, is_revert=request.is_revert)
         has_committed = (record.target, record.phase) == (request.target, "committed")
         if is_same and record.phase in {"committed", "failed"}:
             raise ConfigError(f"upgrade {request.target} has already ended on this device")
@@ -116,7 +116,9 @@ class Updater(Struct, kw_only=True):
         record = replace(record, target=request.target, is_revert=request.is_revert)
         self._save(replace(record, version=upgrade.version, phase="idle"))
         release = self.installer.stage_previous() if request.is_revert else self._write(upgrade)
-        staged = replace(self.record, phase="staged", candidate=_id_of(release))
+        staged = replace(
+            self.record, phase="staged", candidate=releases.release_id_or_empty(release)
+        )
         self._save(replace(staged, request=request.id, error=""))
 
     def _write(self, upgrade: Upgrade) -> Release:
@@ -133,8 +135,8 @@ class Updater(Struct, kw_only=True):
     def _activate(self, request: Request, upgrade: Upgrade) -> None:
         record = self.record
         rollout = upgrade.rollout
-        key = (request.target, request.is_revert, "staged")
-        if (record.target, record.is_revert, record.phase) != key:
+        is_same = record.is_for(request.target, is_revert=request.is_revert)
+        if not is_same or record.phase != "staged":
             raise ConfigError(f"upgrade {request.target} is not staged")
         trial = replace(
             record,
@@ -254,7 +256,3 @@ class Updater(Struct, kw_only=True):
     def _try_to_save(self, record: Record) -> None:
         with suppress(StoreError):
             self._save(record)
-
-
-def _id_of(release: Release | None) -> str:
-    return releases.release_id(release) if release else ""

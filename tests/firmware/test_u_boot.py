@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from edge.image.content import tools
+from edge.upgrades.deadlines import BOOT_ATTEMPTS
 from edge.upgrades.releases import INITRD_COUNTS_FEATURE
-from node.upgrade.boot_loader import BOOT_ATTEMPTS
 from tests.support import image_device, systems
 from tests.support.image_device import ImageDevice
 from tests.support.systems import Variants
