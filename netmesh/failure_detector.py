@@ -111,6 +111,11 @@ class PeerFailureCheck(Struct, kw_only=True):
         self.probing_since += seconds
 
     @property
+    def next_round_at(self) -> float:
+        """Return when the next round of probes is due."""
+        return self.last_round_at + self.gap
+
+    @property
     def suspicion_score(self) -> float:
         """Return the failure score: -ln(probability that packet loss explains the misses)."""
         total = 0.0

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec import Struct, field
 
+from edge import sealing
 from edge.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
 from netmesh.cipher import Cipher
@@ -240,8 +241,6 @@ def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
     A heartbeat with a higher sequence number than the last proves that its device has
     been alive since then.
     """
-    from edge import sealing  # noqa: PLC0415 - hubs need it, devices never
-
     entry = wire.decode_gossip_entry(beat)
     if entry is None or entry.key != HEARTBEAT_KEY or entry.about != wire.hash_device_id(device):
         return None

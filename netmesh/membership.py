@@ -133,7 +133,7 @@ class Membership:
         sends_handshakes = self.settings.sends_handshakes
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
-                due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
+                due_at = neighbour.failure_check.next_round_at
             elif sends_handshakes and neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
@@ -224,7 +224,8 @@ class Membership:
         self.prober.has_broker = broker
         if hub == had_hub and self._heartbeat_at != float("inf"):
             return []
-        self.transport.flags ^= wire.FLAG_HUB_CONNECTED if hub != had_hub else 0
+        if hub != had_hub:
+            self.transport.flags ^= wire.FLAG_HUB_CONNECTED
         self._heartbeat_at = float("inf") if hub else min(self._heartbeat_at, now)
         return self._broadcast((), now)
 
@@ -325,8 +326,7 @@ class Membership:
 
     def _update_state(self, sender: Neighbour, received: ReceivedDatagram, now: float) -> None:
         if sender.flags & wire.FLAG_LEAVING:
-            sender.set_state("leaving", "it is leaving", now)
-            sender.failure_check = None
+            sender.mark_leaving(now)
             return
         if not sender.is_reachable:
             # Use the route that the datagram took, until another one replies.
@@ -429,8 +429,7 @@ class Membership:
         member = self.transport.by_id_hash.get(entry.about)
         # A withdrawn entry is empty, and so is the session ID of a member that was not yet seen.
         if member is not None and member.has_session and entry.body == member.session.id:
-            member.set_state("leaving", "it is leaving", now)
-            member.failure_check = None
+            member.mark_leaving(now)
 
     def _refute(self, sender: Neighbour, suspicion: Suspicion, now: float) -> list[MeshIoAction]:
         """Refute a suspicion about this device with a higher incarnation number."""

@@ -194,6 +194,11 @@ class Neighbour(Struct, kw_only=True):
             self.since = now
             self.reason = reason
 
+    def mark_leaving(self, now: float) -> None:
+        """Record that the neighbour has announced its departure, and stop probing it."""
+        self.set_state("leaving", "it is leaving", now)
+        self.failure_check = None
+
     def record_reply(self, route: Route, now: float) -> None:
         """Record a reply to a probe, and the route that it took."""
         self.answered_at = now

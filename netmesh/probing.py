@@ -194,7 +194,7 @@ class Prober(Struct, kw_only=True):
             sent += self._record_miss(probe, now)
         for target in self.neighbours.values():
             check = target.failure_check
-            if check is not None and now >= check.last_round_at + check.gap:
+            if check is not None and now >= check.next_round_at:
                 sent += self._probe_round(target, check, now)
         return sent
 

@@ -86,10 +86,10 @@ class UnattendedEnrolment:
             quarantine_damaged_state(self.settings.state)
         if (device := self._enrolled_device()) is not None:
             return device
-        join, problem = self._read_join_file()
+        join = self.deps.read(self.path)
         if join is None:
             missing = "cannot join a fleet: no join file on the card (TUTTI) or the boot disk"
-            raise problem or ConfigError(missing)
+            raise ConfigError(missing)
         device = open_device_state(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
@@ -115,16 +115,6 @@ class UnattendedEnrolment:
         device.store.remove_temp_files()
         return device
 
-    def _read_join_file(self) -> tuple[JoinFile | None, EdgeError | None]:
-        """Return the join file, or the error from reading it.
-
-        A device that is already enrolled ignores the error.
-        """
-        try:
-            return self.deps.read(self.path), None
-        except ConfigError as error:
-            return None, error
-
     def _enrol(self, device: Device, join: JoinFile) -> None:
         name = self._name()
         known = hub_discovery.configured_urls(self.settings.hub, join.hubs, device.ledger)
@@ -142,8 +132,11 @@ class UnattendedEnrolment:
         self._report("enrolled", f"{device.name} is enrolled at {url}")
 
     def _discard_join_file(self, device: Device) -> None:
+        join = None
+        with suppress(ConfigError):  # an enrolled device needs no valid join file
+            join = self.deps.read(self.path)
         try:
-            enrol.remove_join_file(self.path, self._read_join_file()[0], device.ledger)
+            enrol.remove_join_file(self.path, join, device.ledger)
         except StoreError as error:
             self._report("enrolled", str(error))
 
@@ -173,7 +166,7 @@ def device_name_for_enrolment(settings: Settings, conflicts: int = 0) -> str:
     state was moved aside, because the fleet still knows the previous identity under its name.
     """
     name = settings.name or enrol.node_name_from_hostname(os.uname().nodename)
-    used = conflicts + len(list((settings.state / QUARANTINE_DIR).glob("[0-9]*")))
+    used = conflicts + _quarantine_count(settings.state)
     if not used:
         return name
     number = f"-{used + 1}"
@@ -197,12 +190,16 @@ def quarantine_damaged_state(state: Path) -> Path:
                 path.rename(moving / path.name)
         files.sync_folder(moving)
         files.sync_folder(state)
-        target = aside / str(len(list(aside.glob("[0-9]*"))) + 1)
+        target = aside / str(_quarantine_count(state) + 1)
         moving.rename(target)
         files.sync_folder(aside)
     except OSError as error:
         raise StoreError(f"cannot move {state} aside: {error}") from error
     return target
+
+
+def _quarantine_count(state: Path) -> int:
+    return len(list((state / QUARANTINE_DIR).glob("[0-9]*")))
 
 
 def _console_state(error: EdgeError) -> str:

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from edge.bundles import layout, media, reader
 from edge.bundles.layout import BundleError
 from edge.bundles.reader import OfflineBundle
-from edge.documents import Assignment
+from edge.documents import Assignment, Report
 from edge.errors import StoreError
-from edge.trust import Ledger, Refused
+from edge.trust import Accepted, Ledger, Refused, judge
 from node.bundles.staging import ImportRecord
 from node.desired.agent import Agent
 from node.desired.verification import DocumentVerifier
@@ -72,3 +72,10 @@ def apply_documents(batches: Sequence[bytes], agent: Agent) -> None:
         agent.receive(batch, has_more=number < len(batches))
         if agent.intake.refusals["store: not-stored"] > failed_writes:
             raise StoreError("cannot store the bundle's documents; free space on this device")
+
+
+def verify_report(data: bytes, device: Device) -> Report | None:
+    """Return the status report in ``data``, or None if this device does not accept it."""
+    verdict = judge(data, device.ledger, device.clock())
+    document = verdict.document if isinstance(verdict, Accepted) else None
+    return document if isinstance(document, Report) else None

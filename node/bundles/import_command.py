@@ -20,7 +20,6 @@ from edge.documents import Report
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Failure, ReplicaStatus
 from edge.names import deployment_of
-from edge.trust import Accepted, judge
 from node import status
 from node.bundles import documents, progress, staging
 from node.bundles.staging import ImportRecord, Staging
@@ -155,7 +154,8 @@ def _follow(
             current = _daemon_progress(record, settings)
             now = time.monotonic()
             states = current.get("devices", states)
-            collected = [e for each in states if (e := _verified_report(each, device, settings))]
+            signed = (_read_report(each, settings) for each in states)
+            collected = [e for data in signed if (e := documents.verify_report(data, device))]
             for each in _recently_restarted(collected, restarts, now):
                 if states[each] == "updated":
                     states[each] = "updating"
@@ -238,12 +238,6 @@ def _current_failures(report: Report, revisions: Mapping[str, int]) -> list[Fail
     failures = (e for e in report.failures if e.version <= revisions.get(e.deployment, e.version))
     newest = {each.slot: each for each in sorted(failures, key=lambda e: e.version)}
     return [each for slot, each in newest.items() if each.version >= running.get(slot, 0)]
-
-
-def _verified_report(device_id: str, device: Device, settings: Settings) -> Report | None:
-    verdict = judge(_read_report(device_id, settings), device.ledger, device.clock())
-    report = verdict.document if isinstance(verdict, Accepted) else None
-    return report if isinstance(report, Report) else None
 
 
 def _write_reports(bundle: OfflineBundle, record: ImportRecord, settings: Settings) -> int:

@@ -9,10 +9,10 @@ from edge import documents, files
 from edge.documents import Report
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.errors import EdgeError, StoreError
-from edge.trust import Accepted, judge
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX
 from node.bundles import messages, progress, staging
 from node.bundles.context import BundleContext
+from node.bundles.documents import verify_report
 from node.desired.report_size import fit_report
 
 MAX_TRACKED_DEVICES = FAILOVER_PLAN_DEVICES_MAX + 4 * (PROOFS_MAX + BAD_MAX)
@@ -52,10 +52,8 @@ class SiteReports(Struct):
 
     def add(self, device: str, data: bytes) -> bool:
         """Verify and keep a neighbour's report; return False unless it is its own and not older."""
-        agent = self.context.agent
-        verdict = judge(data, agent.ledger, agent.device.clock())
-        report = verdict.document if isinstance(verdict, Accepted) else None
-        if not isinstance(report, Report) or report.device != device:
+        report = verify_report(data, self.context.agent.device)
+        if report is None or report.device != device:
             return False
         if device in self.newest and report.counter < self.newest[device].report.counter:
             return False

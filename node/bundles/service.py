@@ -117,8 +117,7 @@ class BundleService(OptionalService):
         record = self._record
         if record is None or not self._staging.has_copy(record):
             return
-        offer = Offer(record.bundle, record.attempt)
-        if offer == self._handled.get(me):
+        if record.offer == self._handled.get(me):
             return
         if record.drive and not os.access(f"{record.drive}/{layout.CATALOG_FILE}", os.R_OK):
             self._problem = (
@@ -127,7 +126,7 @@ class BundleService(OptionalService):
             )
             return
         box = self._staging.read_device_file(record, me, 0, layout.DEVICE_FILE_MAX_BYTES)
-        if not self._apply(me, offer, box):
+        if not self._apply(me, record.offer, box):
             self._wake_later()
 
     def _wake_later(self) -> None:
@@ -203,7 +202,7 @@ class BundleService(OptionalService):
         self._reports.save()
         recipients = (each for each in record.devices if self._is_recipient(each, record))
         states = {each: self._state_of(each, record, own) for each in recipients}
-        is_handled = self._handled.get(ledger.me) == Offer(record.bundle, record.attempt)
+        is_handled = self._handled.get(ledger.me) == record.offer
         is_current = self._applied == record.bundle and self._agent.rollouts.is_ahead
         announced = (own, *filter(None, map(self._progress_of, self._neighbours())))
         is_needed = any(each.lacks_images for each in announced)
@@ -231,22 +230,23 @@ class BundleService(OptionalService):
     def _state_of(self, device: str, record: ImportRecord, own: Progress) -> str:
         """Return a device's state; a final one only when its last report has arrived."""
         is_me = device == self._agent.ledger.me
+        is_online = is_me or device in self._neighbours()
         announced = own if is_me else self._progress_of(device)
         is_same_import = self.status.get("attempt") == record.attempt
         previous = self.status["devices"].get(device) if is_same_import else None
         if announced is None or announced.bundle != record.bundle:
             if previous == "refused":
                 return "refused"  # announced only while the bundle is offered
-            return "receiving" if is_me or device in self._neighbours() else "offline"
+            return "receiving" if is_online else "offline"
         if previous == announced.state == "failed":
             return "failed"  # in a crash loop, its report never stops changing
         is_final = announced.state in progress.FINAL_STATES
         is_reported = self._reports.is_saved(device, announced.report)
-        if not is_me and device not in self._neighbours():
+        if not is_online:
             return announced.state if is_final else "offline"
         return announced.state if is_reported or not is_final else "updating"
 
-    def _own_progress(self) -> Progress | None:
+    def _own_progress(self) -> Progress:
         signed = self._reports.newest.get(self._agent.ledger.me)
         digests = (signed.digest, signed.results) if signed else (b"", b"")
         if self._refused and self._refused != self._applied and self._is_offered(self._refused):
@@ -261,7 +261,7 @@ class BundleService(OptionalService):
         record = self._record
         if record is None or record.bundle != self._applied or not self._staging.has_copy(record):
             return None
-        return Offer(record.bundle, record.attempt)
+        return record.offer
 
     def _announce(self, key: str, entry: Offer | Progress | None) -> None:
         body = messages.encode(entry) if entry else b""

@@ -19,6 +19,7 @@ from edge.bundles.reader import OfflineBundle
 from edge.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 from edge.errors import StoreError
 from node.bundles.context import STAGING_FOLDER
+from node.bundles.messages import Offer
 from node.device.state_files import StateFile, StateFolder
 
 APPLIED_FILE = "applied"
@@ -38,6 +39,11 @@ class ImportRecord(Struct, frozen=True, kw_only=True):
     pack_key: bytes
     drive: str = ""
     """The bundle's folder on the drive, if its images were not copied."""
+
+    @property
+    def offer(self) -> Offer:
+        """Return the gossip entry that announces this import."""
+        return Offer(self.bundle, self.attempt)
 
 
 RECORD_FILE = StateFile("import.json", ImportRecord, on_damage="ignore")
