@@ -11,9 +11,9 @@ from tempfile import TemporaryDirectory
 from edge import files
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.content.parts import Architecture, ImageParts
+from edge.image.content.parts import Architecture, ImageParts, ProgressCallback
 from edge.image.layout import compression
-from edge.image.layout.assemble import ProgressCallback, assemble_image
+from edge.image.layout.assemble import assemble_image
 from edge.image.layout.card import ConfigPartitionFiles
 
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used

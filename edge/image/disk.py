@@ -6,8 +6,8 @@ from pathlib import Path
 from edge.errors import ConfigError, ImageError
 from edge.image.build import scale_progress, temporary_build_dir
 from edge.image.content import tools
+from edge.image.content.parts import ProgressCallback
 from edge.image.layout import assemble, card, compression, fat, gpt
-from edge.image.layout.assemble import ProgressCallback
 from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.text_utils import decode_text

@@ -18,8 +18,8 @@ from edge.errors import ImageError
 from edge.image import target
 from edge.image.build import scale_progress
 from edge.image.content import tools
+from edge.image.content.parts import ProgressCallback
 from edge.image.layout import gpt
-from edge.image.layout.assemble import ProgressCallback
 from edge.image.layout.gpt import BACKUP_GPT_BYTES, FIRST_PARTITION_OFFSET
 from edge.image.target import BlockDevice
 from edge.units import MIB
@@ -116,8 +116,8 @@ def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
     while chunk := image.read(CHUNK_BYTES):
         digest.update(chunk)
         _write_at(disk, chunk, offset)
-        offset = offset + len(chunk)
-        count = count + 1
+        offset += len(chunk)
+        count += 1
         if count % CHUNKS_PER_SYNC == 0:
             os.fdatasync(disk)
         report("writing", offset / size)

@@ -164,12 +164,7 @@ class QemuGuest:
         tools.run_command("qemu-img", "create", "-q", *base, self._files.disk, size)
 
     def _ends_within(self, seconds: float) -> bool:
-        if self._process is not None:
-            try:
-                self._process.wait(seconds)
-            except subprocess.TimeoutExpired:
-                return False
-        return True
+        return self._process is None or tools.exits_within(self._process, seconds)
 
     def _send_qmp(self, command: bytes) -> None:
         """Send a QMP command; do nothing if QEMU has exited."""

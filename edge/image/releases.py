@@ -22,8 +22,7 @@ from edge.documents.upgrades import RELEASES_MAX, Release, ReleaseBlob
 from edge.errors import ImageError
 from edge.image import build
 from edge.image.content import debian, payload, tools
-from edge.image.content.debian import ProgressCallback
-from edge.image.content.parts import ImageParts
+from edge.image.content.parts import ImageParts, ProgressCallback
 from edge.image.content.systems import System
 from edge.image.layout import gpt, tryboot
 from edge.image.layout.card import ConfigPartitionFiles
@@ -110,8 +109,11 @@ def describe_release(system: System, parts: ImageParts) -> Release:
     words = (word for word in parts.options.split() if not word.startswith("root="))
     options = {"boot": parts.boot, "cmdline": " ".join(words)}
     chosen = system.options
-    flags = {"ssh": chosen.ssh_key, "firmware": chosen.has_firmware}
-    flags["usb_import"] = chosen.has_usb_import
+    flags = {
+        "ssh": chosen.ssh_key,
+        "firmware": chosen.has_firmware,
+        "usb_import": chosen.has_usb_import,
+    }
     return Release(
         system=system.name,
         architecture=parts.architecture,

@@ -12,6 +12,7 @@ CONTAINER_IP_ANNOTATION = "tutti.address"
 HOOKS_DIR = "/usr/share/containers/oci/hooks.d"
 """The directory in which every Podman version looks for hooks."""
 HOOK_FILE_NAME = "tutti.json"
+HOOK_FILE = f"{HOOKS_DIR}/{HOOK_FILE_NAME}"
 HOOK_SCRIPT_PATH = "node/containers/network/cable.sh"
 """Path of the hook script, relative to site-packages."""
 FOLLOW_UPGRADES_SCRIPT = (

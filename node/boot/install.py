@@ -140,8 +140,7 @@ def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
 def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
     home = system.python_environment_path(PROGRAM)
     units = system.read_units(SYSTEMD_UNIT_DIR, home)
-    hook_path = f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}"
-    hook = FileSpec(path=hook_path, text=oci_hook.render_hook_json(follows_upgrades=True))
+    hook = FileSpec(path=oci_hook.HOOK_FILE, text=oci_hook.render_hook_json(follows_upgrades=True))
     secret = (FileSpec(path=JOIN_FILE, text=join, mode=0o600),) if join else ()
     return InstallRequirements(
         packages=packages.DEVICE_PACKAGES,

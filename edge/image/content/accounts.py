@@ -53,8 +53,9 @@ def assign_ids(table: str, base: Mapping[str, int]) -> dict[int, int]:
 def renumber(table: str, column: int, ids: Mapping[int, int]) -> str:
     """Replace the IDs in one column of /etc/passwd or /etc/group."""
     rows = [line.split(":") for line in table.split("\n")]
-    for row in (each for each in rows if len(each) > column):
-        row[column] = str(ids.get(int(row[column]), row[column]))
+    for row in rows:
+        if len(row) > column:
+            row[column] = str(ids.get(int(row[column]), row[column]))
     return "\n".join(map(":".join, rows))
 
 
@@ -74,7 +75,9 @@ def stabilise_ids(root_tar: Path) -> None:
         users = renumber(renumber(users, ID_COLUMN, uids), PRIMARY_GROUP_COLUMN, gids)
         _write(file, passwd.offset_data, users.encode())
         _write(file, group.offset_data, renumber(groups, ID_COLUMN, gids).encode())
-        for member in (each for each in members.values() if each.uid in uids or each.gid in gids):
+        for member in members.values():
+            if member.uid not in uids and member.gid not in gids:
+                continue
             offset = member.offset_data - tarfile.BLOCKSIZE
             header = bytearray(_read(file, offset, tarfile.BLOCKSIZE))
             header[UID_FIELD] = b"%07o\0" % uids.get(member.uid, member.uid)

@@ -8,16 +8,13 @@ namespaces.
 import os
 import re
 import shlex
-from collections.abc import Callable
 from pathlib import Path
 
 from edge.errors import ImageError
 from edge.image.content import accounts, custom_files, payload, recipe, sbom, tools
-from edge.image.content.parts import BuildOptions, ImageParts
+from edge.image.content.parts import BuildOptions, ImageParts, ProgressCallback
 from edge.image.content.recipe import ImageRecipe
 
-ProgressCallback = Callable[[str, float], None]
-"""Called with the current activity and the overall progress from 0 to 1."""
 SQUASHFS_BLOCK_BYTES = "262144"
 """Block size of the root file system. Larger ones save 2 % but cost memory per read."""
 OUTPUT_DIR = "tutti-out"

@@ -1,5 +1,6 @@
 """Types for an image build: its options, and the files that an image consists of."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -10,6 +11,8 @@ Architecture = Literal["amd64", "arm64"]
 """The supported CPU architectures, by their Debian names."""
 Boot = Literal["systemd-boot", "tryboot"]
 """What chooses the slot to start: systemd-boot under UEFI, or a Raspberry Pi's firmware."""
+ProgressCallback = Callable[[str, float], None]
+"""Called with the current activity and the progress from 0 to 1."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

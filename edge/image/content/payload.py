@@ -37,7 +37,7 @@ def create_rootfs_overlay(system: System, folder: Path) -> None:
     lock = recipe.common / "requirements.lock"
     wheels.create_venv(source, lock, recipe.architecture, folder, recipe.python)
     site = wheels.SITE_PACKAGES_TEMPLATE.format(python=recipe.python)
-    hook_file = folder / oci_hook.HOOKS_DIR[1:] / oci_hook.HOOK_FILE_NAME
+    hook_file = folder / oci_hook.HOOK_FILE[1:]
     hook_file.parent.mkdir(parents=True)
     hook_file.write_text(oci_hook.render_hook_json(f"/{wheels.VENV_DIR}/{site}"))
     configure_ssh(folder, options)

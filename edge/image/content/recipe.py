@@ -83,8 +83,7 @@ def read_image_recipe(folder: Path, name: str) -> ImageRecipe:
     if problem := _validate(table):
         raise ImageError(f"cannot use the recipe {path}: {problem}")
     lists = {key: tuple(value) for key, value in table.items() if isinstance(value, list)}
-    common = path.parent.parent / "common"
-    return ImageRecipe(name=path.parent.name, common=common, **{**table, **lists})
+    return ImageRecipe(name=name, common=folder / "common", **{**table, **lists})
 
 
 def _validate(table: dict[str, Any]) -> str:

@@ -142,6 +142,15 @@ def run_streaming(
         raise _exit_error(argv, "".join(last), process.returncode)
 
 
+def exits_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
+    """Wait up to ``seconds`` for a process to exit, and return whether it has."""
+    try:
+        process.wait(seconds)
+    except subprocess.TimeoutExpired:
+        return False
+    return True
+
+
 def sha256_file(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

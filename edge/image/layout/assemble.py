@@ -4,22 +4,19 @@ The image is a sparse file, and is reproducible.
 """
 
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.content.parts import ImageParts
+from edge.image.content.parts import ImageParts, ProgressCallback
 from edge.image.layout import fat, gpt, systemd_boot, tryboot
 from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
 from edge.units import MIB
 from edge.upgrades.tryboot import AUTOBOOT_FILE, PARTITION_NAMES, render_autoboot
 
-ProgressCallback = Callable[[str, float], None]
-"""Called with the current activity and the progress from 0 to 1."""
 SQUASHFS_MAGIC = b"hsqs"
 RELEASE_PATH, FLOOR_PATH = "a/release.json", "floor"
 """The updater's files in the EFI partition."""

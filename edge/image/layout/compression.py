@@ -13,7 +13,7 @@ from pathlib import Path
 from edge import files
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.layout.assemble import ProgressCallback
+from edge.image.content.parts import ProgressCallback
 
 ZSTD_SUFFIX = ".zst"
 ZSTD_LEVEL = "-9"
@@ -21,9 +21,7 @@ ZSTD_LEVEL = "-9"
 PROGRESS_POLL_INTERVAL = 0.1
 """Seconds between checks of how far zstd has read."""
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-TEMP_NAME_RANDOM_BYTES = 6
 PUBLIC_FILE_MODE = 0o644
-PRIVATE_FILE_MODE = 0o600
 
 
 def is_compressed(path: Path) -> bool:
@@ -57,7 +55,7 @@ def decompress(compressed: Path, image: Path, report: ProgressCallback) -> None:
 
 
 @contextmanager
-def atomic_output_file(target: Path, mode: int = PRIVATE_FILE_MODE) -> Iterator[Path]:
+def atomic_output_file(target: Path, mode: int = files.PRIVATE_MODE) -> Iterator[Path]:
     """Yield a temporary path that replaces ``target`` when the block succeeds.
 
     The file is synced before the rename, and removed after a failure or Ctrl-C. It is
@@ -66,7 +64,7 @@ def atomic_output_file(target: Path, mode: int = PRIVATE_FILE_MODE) -> Iterator[
     Raises:
         ImageError: the folder does not exist or is not writable.
     """
-    token = secrets.token_hex(TEMP_NAME_RANDOM_BYTES)
+    token = secrets.token_hex(files.TEMPORARY_NAME_BYTES)
     temporary = target.with_name(f".{target.name}.{token}{files.TEMPORARY_SUFFIX}")
     try:
         yield temporary
@@ -94,7 +92,7 @@ def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCal
             umask=0o077,
         ) as process:
             try:
-                while _is_running(process):
+                while not tools.exits_within(process, PROGRESS_POLL_INTERVAL):
                     offset = os.lseek(file.fileno(), 0, os.SEEK_CUR)
                     report(activity, min(offset / size, 1.0))
             except BaseException:
@@ -105,11 +103,3 @@ def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCal
         reason = stderr.decode(errors="replace").strip() or f"code {process.returncode}"
         raise ImageError(f"cannot finish {activity} {source}: {reason}")
     report(activity, 1.0)
-
-
-def _is_running(process: subprocess.Popen[bytes]) -> bool:
-    try:
-        process.wait(PROGRESS_POLL_INTERVAL)
-    except subprocess.TimeoutExpired:
-        return True
-    return False

@@ -49,9 +49,9 @@ class FatVolume:
 
 def fat_volume_in_partition(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the FAT file system in a partition of a disk image."""
-    start = partition.start
-    size = partition.size
-    return FatVolume(image=image, start=start, size=size, label=partition.name, epoch=epoch)
+    return FatVolume(
+        image=image, start=partition.start, size=partition.size, label=partition.name, epoch=epoch
+    )
 
 
 def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:

@@ -14,13 +14,13 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from edge.blobs.image_index import CONFIG_MEDIA_TYPE, sha256_digest
 from edge.errors import ImageError
 from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import INDEX_MEDIA_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
 from edge.units import KIB
 
-CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
 CHUNK_BYTES = 64 * KIB  # small enough that a slow link does not time out
 GZIP_LEVEL = 4  # higher levels take minutes on a large disk and gain little
@@ -122,7 +122,3 @@ def _manifest(kind: str, **fields: object) -> RawManifest:
 
 def _descriptor(kind: str, body: bytes) -> dict[str, object]:
     return {"mediaType": kind, "size": len(body), "digest": sha256_digest(body)}
-
-
-def sha256_digest(body: bytes) -> str:
-    return f"sha256:{hashlib.sha256(body).hexdigest()}"

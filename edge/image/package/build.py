@@ -163,7 +163,7 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
                 path.write_text(steps.rewrite_unit_for_venv(unit.read_text(), package.venv))
     if package is NODE_PACKAGE:
         hook = steps.FileSpec(
-            path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}",
+            path=oci_hook.HOOK_FILE,
             text=oci_hook.render_hook_json(
                 f"{package.venv}/{SITE_PACKAGES}", follows_upgrades=True
             ),

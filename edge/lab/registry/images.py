@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from edge.blobs.image_index import sha256_digest
 from edge.errors import EdgeError, LabError
 from edge.image.machines import oci
 from edge.image.machines.oci import OciLayer
@@ -106,7 +107,7 @@ def push_to_registry(
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
         raise LabError(f"cannot push {name} to {registry}: {error}; is the lab up?") from error
-    return f"{registry}/{repository}@{oci.sha256_digest(manifest.body)}"
+    return f"{registry}/{repository}@{sha256_digest(manifest.body)}"
 
 
 @contextmanager
