@@ -152,7 +152,9 @@ def find_move_request(
 
 def is_drained_with_data(spec: UnitSpec, node: Node) -> bool:
     """Return whether a device's drain asks for a unit's data to move too."""
-    workloads = [spec.workloads[slot] for slot in spec.anchors if slot in spec.workloads]
+    anchors = (spec.workloads[slot] for slot in spec.anchors if slot in spec.workloads)
+    # The unit's settings may be those of a job, or of a stopped workload.
+    workloads = [replace(each, replicate=spec.settings) for each in anchors]
     return bool(workloads) and data_moves.drain_moves_data(node.scheduling, node.labels, workloads)
 
 

@@ -100,3 +100,12 @@ def test_failover_to_the_target_is_not_a_move_with_data(world, settings) -> None
     assert run(world, "move shop/db.1 --to n2 --timeout 60s") == ExitCode.OK
     world.run(world.kernel.now + 20).nodes["n2"].cut_power()
     assert run(world, "move shop/db.1 --to n1 --timeout 60s") == ExitCode.ROLLOUT_FAILED
+
+
+def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) -> None:
+    volume = {"volumes": ["data:/data"]}
+    job = {"image": SERVICE["image"], "run": {}, "replicate": {"every": "10s"}} | volume
+    assert deploy(world, {"db": SERVICE | volume, "seed": job}, together=True) == ExitCode.OK
+    owner = world.container_runs[0].node
+    assert run(world, f"node drain {owner} --leave-data --wait --timeout 60s") == ExitCode.OK
+    assert not runner.check_safety(world)
