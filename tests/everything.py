@@ -27,9 +27,9 @@ BACKGROUND = (
     "lint",
     "arch",
     "types",
+    "_sim",
     *(f"_unit {folder}" for folder in UNIT_SHARDS),
     "_unit tests " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
-    "_sim",
     "docs",
 )
 """These run at low priority, on the CPU time that the labs leave while they wait.
@@ -37,6 +37,7 @@ BACKGROUND = (
 Short steps come last, so that both cores are busy until the end.
 """
 BACKGROUND_WORKERS = 2
+"""The worker of the labs joins them when it has finished."""
 LOW_PRIORITY = ("nice", "-n", "5")
 RETRIED_RECIPES = ("_unit", "integration")
 RETRIED_FILES_MAX = 3
@@ -115,11 +116,11 @@ def progress(step: str, output: str) -> str:
 
 
 def run_in_parallel(foreground: Sequence[str], background: Sequence[str] = ()) -> list[Result]:
-    """Run two lists of steps side by side, and print their progress."""
+    """Run steps and print their progress; without ``background`` steps, one after another."""
     started_at = time.monotonic()
-    with ThreadPoolExecutor(1) as serial, ThreadPoolExecutor(BACKGROUND_WORKERS) as pool:
-        futures = [pool.submit(run, step, (*LOW_PRIORITY, *command(step))) for step in background]
-        futures += [serial.submit(run, step, command(step)) for step in foreground]
+    with ThreadPoolExecutor(1 + BACKGROUND_WORKERS if background else 1) as pool:
+        futures = [pool.submit(run, step, command(step)) for step in foreground]
+        futures += [pool.submit(run, step, (*LOW_PRIORITY, *command(step))) for step in background]
         try:
             while wait(futures, PROGRESS_INTERVAL).not_done:
                 minutes, seconds = divmod(int(time.monotonic() - started_at), 60)
