@@ -5,8 +5,8 @@ Gossip still arrives, and needs neither the hub nor multicast. The addresses are
 """
 
 import asyncio
-from contextlib import suppress
 
+from edge.async_events import wait_for_event
 from netmesh import addresses, netlink
 from netmesh.mesh import Mesh
 
@@ -28,9 +28,7 @@ async def exchange_addresses(mesh: Mesh, port: int, changed: asyncio.Event) -> N
         if indirect and (own := _encode_own_addresses()) != announced:
             mesh.announce(GOSSIP_KEY, own)
             announced = own
-        with suppress(TimeoutError):
-            async with asyncio.timeout(POLL_INTERVAL if indirect else None):
-                await changed.wait()
+        await wait_for_event(changed, POLL_INTERVAL if indirect else None)
 
 
 def _encode_own_addresses() -> bytes:

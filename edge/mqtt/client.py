@@ -19,10 +19,10 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from random import Random
 from typing import Self
 
+from edge.async_events import wait_for_event
 from edge.errors import EdgeError, TrustError
 from edge.mqtt import dial
 from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
@@ -249,9 +249,7 @@ class MqttClient:
             self.counters["refused-subscription"] += refused
 
     async def _sleep(self, pause: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(pause):
-                await self._awake.wait()
+        await wait_for_event(self._awake, pause)
         self._awake.clear()
 
     def _emit(self, event: Connected | Disconnected) -> None:

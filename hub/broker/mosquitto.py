@@ -26,6 +26,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import files, text_utils
+from edge.async_events import wait_for_event
 from edge.errors import ConfigError, StoreError, Unreachable
 from edge.files import PRIVATE_FOLDER_MODE, PRIVATE_MODE
 from edge.mqtt import connection, dial
@@ -151,9 +152,7 @@ class Mosquitto:
         self._write_files()
         self._reloaded.clear()
         if self._signal(signal.SIGHUP) and self.ready.is_set():
-            with suppress(TimeoutError):
-                async with asyncio.timeout(RELOAD_TIMEOUT):
-                    await self._reloaded.wait()
+            await wait_for_event(self._reloaded, RELOAD_TIMEOUT)
 
     def save_retained_messages(self) -> None:
         """Have the broker write its retained messages to disk soon."""

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from edge.async_events import wait_for_event
 from netmesh import addresses, netlink
 from netmesh.view import Address
 
@@ -111,9 +112,7 @@ class _Browser(Struct, kw_only=True):
         sample = self.rng.sample(self.wanted, min(len(self.wanted), QUERIES_PER_ROUND))
         await asyncio.gather(*(self._resolve(zeroconf, device) for device in sample))
         self.changed.clear()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self.pause):
-                await self.changed.wait()
+        await wait_for_event(self.changed, self.pause)
         self.pause = min(self.pause * 2, QUERY_INTERVAL_MAX)
 
     async def _resolve(self, zeroconf: "AsyncZeroconf", device: str) -> None:

@@ -4,6 +4,8 @@ import asyncio
 
 from msgspec import Struct, field
 
+from edge.async_events import wait_for_event
+
 
 class Wakeup(Struct):
     """Events that wake the reconciler and the failover, traffic and function loops."""
@@ -28,10 +30,7 @@ class Wakeup(Struct):
 
     async def wait(self, seconds: float) -> None:
         """Wait for a wake-up; after ``seconds`` without one, ask for containers to be re-read."""
-        try:
-            async with asyncio.timeout(max(0.0, seconds)):
-                await self._event.wait()
-        except TimeoutError:
+        if not await wait_for_event(self._event, max(0.0, seconds)):
             self.needs_observation = True
 
     def clear(self) -> None:

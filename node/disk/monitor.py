@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.async_events import wait_for_event
 from edge.disk_space import DISK_FULL_PROBLEM
 from edge.errors import StoreError
 from edge.text_utils import join_truncated
@@ -104,9 +105,8 @@ class DiskMonitor:
         while True:
             await self.check(agent, wake)
             interval = LOW_CHECK_INTERVAL if self._is_low else CHECK_INTERVAL
-            with suppress(TimeoutError):
-                async with asyncio.timeout(interval - clock() % interval):  # with the other timers
-                    await self._has_new_store.wait()
+            # Aligned with the other timers, so the device wakes up once.
+            if await wait_for_event(self._has_new_store, interval - clock() % interval):
                 self._has_new_store.clear()
                 self._disks = [_Disk(each.reserve) for each in self._disks]  # measure them again
 

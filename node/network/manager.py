@@ -12,6 +12,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from edge.async_events import wait_for_event
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
 from edge.names import Slot
@@ -214,12 +215,7 @@ class NetworkManager:
 
     async def _apply_changes(self) -> None:
         while True:
-            is_fresh = False
-            try:
-                async with asyncio.timeout(DNS_FILES_REFRESH_INTERVAL):
-                    await self._wake.wait()
-            except TimeoutError:
-                is_fresh = True
+            is_fresh = not await wait_for_event(self._wake, DNS_FILES_REFRESH_INTERVAL)
             self._wake.clear()
             try:
                 await self._refresh(is_fresh=is_fresh)

@@ -11,6 +11,7 @@ from typing import Literal
 from msgspec.structs import replace
 
 from edge import __version__, files
+from edge.async_events import wait_for_event
 from edge.documents.upgrades import Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.names import Slot
@@ -81,9 +82,7 @@ class UpgradeService(OptionalService):
             while True:
                 self._wakeup.clear()
                 delay = await self._advance(tasks)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(delay):
-                        await self._wakeup.wait()
+                await wait_for_event(self._wakeup, delay)
 
     def wake(self) -> None:
         self._wakeup.set()

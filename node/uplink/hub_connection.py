@@ -17,6 +17,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import documents, tls, topics
+from edge.async_events import wait_for_event
 from edge.documents import HubSite, Report, schemas
 from edge.errors import ConfigError, EdgeError, StoreError, WireError
 from edge.events import details
@@ -168,9 +169,7 @@ class HubConnection(Struct, kw_only=True):
 
     async def _wait_for_retry(self) -> None:
         """Wait for a new certificate, or until the next retry."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(MQTT_SETTINGS_RELOAD_INTERVAL):
-                await self._renewed.wait()
+        await wait_for_event(self._renewed, MQTT_SETTINGS_RELOAD_INTERVAL)
         self._renewed.clear()
 
     async def _serve(self, settings: connection.MqttSettings) -> None:

@@ -9,11 +9,11 @@ LAN, and fetches the fleet's newest signed key list from any hub of the fleet.
 """
 
 import asyncio
-from contextlib import suppress
 
 from msgspec import Struct
 
 from edge import tls, workers
+from edge.async_events import wait_for_event
 from edge.errors import EdgeError
 from node.desired.agent import Agent
 from node.settings import Settings
@@ -61,9 +61,7 @@ class CertificateRenewer(Struct, kw_only=True):
         """Wait an hour, or until the broker refuses us or stays unreachable."""
         for _ in range(round(CHECK_INTERVAL / BROKER_REDISCOVERY_TIMEOUT)):
             was_connected = self.link.is_connected
-            with suppress(TimeoutError):
-                async with asyncio.timeout(BROKER_REDISCOVERY_TIMEOUT):
-                    await self.link.refused.wait()
+            await wait_for_event(self.link.refused, BROKER_REDISCOVERY_TIMEOUT)
             self._is_lost = not (was_connected or self.link.is_connected)
             if self.link.refused.is_set() or self._is_lost:
                 return
