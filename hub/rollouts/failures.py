@@ -38,7 +38,8 @@ def initial_progress(scope: RolloutScope, now: float) -> RolloutProgress:
     unseen = [
         unit.slot
         for unit in scope.units
-        if not (unit.proved or unit.is_first_start_on_device or _is_healthy_on_old(scope, unit))
+        if (unit.running or unit.assigned)
+        and not (unit.proved or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
     return RolloutProgress(

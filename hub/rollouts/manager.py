@@ -74,7 +74,13 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     def versions(self) -> dict[Slot, int]:
         """Return the revision that each replica should run now."""
         stepped = {Slot(slot): each for slot, each in self.step.versions.items()}
-        return {**self.pinned, **stepped}
+        replaced = {
+            Slot(slot): 0
+            for unit in self.scope.units
+            for slot in unit.replaces
+            if self.step.versions.get(unit.slot) == self.scope.version
+        }
+        return {**self.pinned, **stepped, **replaced}
 
     def has_enough_proof(self, wave: int, passed: Iterable[str]) -> bool:
         """Return whether the health reports of the ``passed`` devices open a wave."""

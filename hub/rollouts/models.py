@@ -38,6 +38,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     wave: int = 0
     needs: tuple[str, ...] = ()
     """The replicas on the same device that this one depends on, even indirectly."""
+    replaces: tuple[str, ...] = ()
+    """The replicas that the new revision removes, and whose host ports this one needs."""
     is_required: bool = False
     """Whether the replica is a run-once job, or another workload depends on it."""
     running: int = 0
@@ -62,8 +64,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
 
     @property
     def is_first_start_on_device(self) -> bool:
-        """Return whether the replica is new on its device: neither running nor assigned there."""
-        return not (self.running or self.assigned)
+        """Return whether the replica is new on its device, and stops no other one."""
+        return not (self.running or self.assigned or self.replaces)
 
 
 class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):

@@ -2,7 +2,7 @@
 
 While a moving replica still runs on its old device, its state is taken from that device's report. A
 replica that cannot be scheduled with the new revision is left out, and keeps its revision until the
-rollout is over.
+rollout is over, or until an updated replica needs its host port.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from edge.documents import Control, Deployment
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, workload_of
+from edge.placement.ports import ports_conflict
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
 from edge.runs import dependencies
@@ -101,6 +102,7 @@ def collect_rollout_replicas(
     deployments = {newest.name: newest}
     units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
+    leaving: dict[str, list[Slot]] = {}
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
@@ -114,6 +116,8 @@ def collect_rollout_replicas(
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.
             if place and place.version != newest.version:
                 pinned[slot] = place.version
+                leaving.setdefault(node, []).append(slot)
+    units = [_with_replaced(spec, each, leaving.get(each.node, ())) for each in units]
     named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
     scope = RolloutScope(
         deployment=newest.name,
@@ -174,6 +178,20 @@ def _unit(
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+
+
+def _with_replaced(
+    spec: RolloutSpec, unit: RolloutReplica, leaving: Iterable[Slot]
+) -> RolloutReplica:
+    """Return a replica with the ``leaving`` replicas of its device that block its host ports."""
+    replaced = (
+        slot
+        for slot in leaving
+        if spec.previous and (old := spec.previous.workloads_by_name.get(workload_of(slot)))
+        for port in spec.newest.workloads_by_name[workload_of(unit.slot)].ports
+        if any(ports_conflict(port, held) for held in old.ports)
+    )
+    return replace(unit, replaces=tuple(replaced))
 
 
 def _with_dependencies(

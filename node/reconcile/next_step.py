@@ -23,6 +23,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.model import Condition, Port, ReplicaState
+from edge.placement.ports import ports_conflict
 from node.containers import container_spec
 from node.containers.actions import (
     Action,
@@ -48,7 +49,6 @@ from node.containers.replica import (
 from node.reconcile import backoff
 from node.reconcile.backoff import RestartRecord
 
-WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
 TRANSIENT_STATE_POLL_INTERVAL = 0.25
 """Seconds between observations while Podman is restarting or stopping a container.
 
@@ -468,11 +468,6 @@ def wait_for_free_host_port(inputs: ReplicaStepInput) -> ReplicaStep | None:
 
 
 def _shared_port(wanted: Iterable[Port], held: tuple[Port, ...]) -> Port | None:
-    return next((port for port in wanted if any(_collides(port, other) for other in held)), None)
-
-
-def _collides(one: Port, other: Port) -> bool:
-    if (one.host, one.protocol) != (other.host, other.protocol):
-        return False
-    addresses = {one.address, other.address}
-    return len(addresses) == 1 or not addresses.isdisjoint(WILDCARD_ADDRESSES)
+    return next(
+        (port for port in wanted if any(ports_conflict(port, other) for other in held)), None
+    )

@@ -1,8 +1,10 @@
 """Rollouts in which slots change: the revisions differ in slots, or devices are drained."""
 
 import msgspec
+import pytest
 
 from edge.documents import Node
+from edge.model import Port
 from edge.rollout.shapes import Rollout, Wave
 from edge.sim import fleet
 from tests.support import builders
@@ -156,3 +158,21 @@ def test_a_bad_revision_stops_at_a_canary_that_had_lost_its_replica() -> None:
     shop.until(lambda: shop.phase() == "failed")
     assert [each.node for each in shop.units() if each.bad] == [holder]
     shop.until(lambda: (shop.count(1), shop.count(2)) == (2, 0))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_a_renamed_workload_takes_over_its_host_port_within_the_budget(is_broken: bool) -> None:
+    old = builders.workload(every="*", ports=(Port(host=8080, container=80),))
+    shop = Shop(workload=old)
+    if is_broken:
+        shop.breaks(2)
+    renamed = msgspec.structs.replace(old, name="api")
+    shop.deploy(2, fallback=1, limits=limits(), workloads=(renamed,))
+    final = ("failed", 6, 0) if is_broken else ("done", 0, 6)
+
+    def has_ended() -> bool:
+        assert shop.count(1) + shop.count(2) >= 4
+        return (shop.phase(), shop.count(1), shop.count(2)) == final
+
+    shop.until(has_ended, within=100.0)
