@@ -16,12 +16,13 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
         subject = deployment_subject(row.name)
         title = f"revision {row.version} of {row.name}"
         advice = f"edgectl rollout status {row.name}"
+        failed = join_truncated(sorted({each.node for each in row.units if each.bad}))
         if row.stranded:
             cause, command = rollout_status.diagnose_blocked_devices(row)
             summary = f"{title} is blocked: {cause}"
             yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, command)
         elif row.phase not in NORMAL_PHASES:
-            kind, state = _classify(row)
+            kind, state = _classify(row, failed)
             summary = f"{title} {state}: {row.reason}" if row.reason else f"{title} {state}"
             if kind is Kind.ROLLOUT_FAILED:
                 advice += ", for the cause and any restore point; a new revision clears this"
@@ -35,19 +36,21 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
                 yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, advice)
             else:
                 yield Problem(kind, subject, "warning", summary, advice)
-        if row.phase == "done" and (failed := {each.node for each in row.units if each.bad}):
-            summary = f"{title} is not running on {join_truncated(sorted(failed))}, where it failed"
+        if row.phase == "done" and failed:
+            summary = f"{title} is not running on {failed}, where it failed"
             advice += (
                 f" shows why; retry with {rollout_status.retry_command(row.name, row.version)}"
             )
             yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
 
 
-def _classify(row: RolloutRow) -> tuple[Kind, str]:
+def _classify(row: RolloutRow, failed_nodes: str) -> tuple[Kind, str]:
     """Return the kind of problem of a rollout that does not advance, and its state in words."""
     remaining = join_truncated(row.nodes_not_rolled_back)
     if row.phase == "paused" and not rollout_status.is_paused_by_operator(row):
         return Kind.ROLLOUT_STALLED, "is paused"
+    if row.phase == "paused" and failed_nodes:
+        return Kind.ROLLOUT_INCOMPLETE, f"has failed on {failed_nodes}, and is paused"
     if row.phase == "promotable":
         return Kind.AWAITING_PROMOTION, "is waiting to be promoted"
     if row.phase == "failed":

@@ -109,3 +109,13 @@ def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) ->
     owner = world.container_runs[0].node
     assert run(world, f"node drain {owner} --leave-data --wait --timeout 60s") == ExitCode.OK
     assert not runner.check_safety(world)
+
+
+def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    pausing = ROLLOUT | {"on_failure": "pause"}
+    pause = edgectl.Process(world, "rollout pause shop", lambda _: None)
+    pause.start()
+    world.kernel.after(0.5, pause.resume)
+    assert deploy(world, {"db": SERVICE | CRASH}, rollout=pausing) != ExitCode.OK
+    assert Kind.ROLLOUT_INCOMPLETE in {each.kind for each in diagnosis.current_problems()}
