@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
-from edge.names import Slot
+from edge.names import Slot, workload_of
 from edge.placement.volumes import named_volumes
 from node.containers.replica import Replica
 from node.desired.decide import DataDecision
@@ -40,7 +40,7 @@ def limit_replicas(
     copies = (each for each in stored if each.exists and each.record and each.record.role == "copy")
     waits: dict[str, str] = {}
     for each in in_use:
-        waits |= dict.fromkeys(_superseded_replicas(each.inputs, replicas), SUPERSEDED)
+        waits |= _waits_outside_unit(each, replicas)
         name = each.inputs.unit.deployment
         allowed = each.machine.decision.allowed_revision
         if allowed is not None:
@@ -62,18 +62,30 @@ def limit_replicas(
     )
 
 
-def _superseded_replicas(inputs: UnitInput, replicas: Collection[Replica]) -> list[str]:
-    """Return the replicas of other revisions that would start on a unit's volumes unchecked."""
+def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> dict[str, str]:
+    """Return why replicas of other revisions must not start on a unit's volumes.
+
+    A workload that an update adds waits only while the unit does, because the update may need it.
+    """
+    inputs = decided.inputs
     if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
-        return []  # after a rollback, the unit's own replicas may never come
+        return {}  # after a rollback, the unit's own replicas may never come
     unit = inputs.unit
-    return [
-        each.slot
+    reason = decided.machine.decision.wait or decided.machine.decision.stop
+    users = (
+        each
         for each in replicas
-        if each.deployment == unit.deployment and each.version < inputs.newest.number
+        if each.deployment == unit.deployment
         if each.slot not in unit.slots and "@" not in each.slot
         if not named_volumes(each.workload).isdisjoint(unit.volumes)
-    ]
+    )
+    waits: dict[str, str] = {}
+    for user in users:
+        if user.version < inputs.newest.number:
+            waits[user.slot] = SUPERSEDED
+        elif reason and user.workload.name not in map(workload_of, unit.slots):
+            waits[user.slot] = reason
+    return waits
 
 
 def next_step_at(decided: Collection[DecidedUnit], now: float) -> float | None:

@@ -37,6 +37,12 @@ def run(world: Simulation, line: str) -> int:
     return process.exit_code
 
 
+def run_later(world: Simulation, line: str, delay: float) -> None:
+    process = edgectl.Process(world, line, lambda _: None)
+    process.start()
+    world.kernel.after(delay, process.resume)
+
+
 def deploy(world: Simulation, workloads: dict, **settings: object) -> int:
     text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
     Path("shop.toml").write_text(text)
@@ -114,8 +120,18 @@ def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) ->
 def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> None:
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     pausing = ROLLOUT | {"on_failure": "pause"}
-    pause = edgectl.Process(world, "rollout pause shop", lambda _: None)
-    pause.start()
-    world.kernel.after(0.5, pause.resume)
+    run_later(world, "rollout pause shop", 0.5)
     assert deploy(world, {"db": SERVICE | CRASH}, rollout=pausing) != ExitCode.OK
     assert Kind.ROLLOUT_INCOMPLETE in {each.kind for each in diagnosis.current_problems()}
+
+
+def test_added_job_does_not_start_empty_if_the_data_moves_before_the_update(world) -> None:
+    volume = {"volumes": ["data:/data"]}
+    db = SERVICE | volume | {"replicate": {"every": "10s"}}
+    job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | volume
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    owner = world.run(30).container_runs[0].node
+    run_later(world, f"node drain {owner}", 0.5)
+    updated = {"db": db | {"image": "registry.example/app:2"}, "report": job}
+    deploy(world, updated, rollout=ROLLOUT | {"strategy": "canary"})
+    assert not runner.check_safety(world.run(130))
