@@ -8,6 +8,8 @@
   is not running; it is leaving; the claimant is the original owner; or both took the replica in the
   same race. Agreement by the hub's plan proves nothing, because the hub learned it from the
   claimant.
+- If this device's copy is unhealthy too, a running claim counts as healthy, except in a handover.
+  Otherwise both would stay for ever, with the healthy replicas of their group.
 - If this device's copy stays (see below), it raises its term above all others, which informs them.
   It does the same if the other copy should stay but its claim is unproven. If both insist, a hash
   decides; if its winner is not trusted either, the device that may yield does.
@@ -310,14 +312,20 @@ class ConflictResolver(Struct, kw_only=True):
 
     def _may_yield(self, slot: Slot, claim: OwnershipClaim) -> bool:
         is_running = self.snapshot.local_state(slot).is_running
-        return not is_running or (claim.is_healthy and not self._is_unproved(slot, claim))
+        return not is_running or (self._is_as_healthy(claim) and not self._is_unproved(slot, claim))
+
+    def _is_as_healthy(self, claim: OwnershipClaim) -> bool:
+        local = self.snapshot.local_state(claim.slot)
+        if local.is_healthy or self.snapshot.is_releasing(claim.slot):
+            return claim.is_healthy
+        return claim.is_healthy or claim.state == "running"
 
     def _is_unproved(self, slot: Slot, claim: OwnershipClaim) -> bool:
         """Return whether a peer runs a healthy copy of a local replica without a valid reason.
 
         Valid reasons include lost contact, a simultaneous takeover, and being the original owner.
         """
-        if not self.snapshot.local_state(slot).is_running or not claim.is_healthy:
+        if not self.snapshot.local_state(slot).is_running or not self._is_as_healthy(claim):
             return False
         if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return False

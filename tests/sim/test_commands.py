@@ -135,3 +135,15 @@ def test_added_job_does_not_start_empty_if_the_data_moves_before_the_update(worl
     updated = {"db": db | {"image": "registry.example/app:2"}, "report": job}
     deploy(world, updated, rollout=ROLLOUT | {"strategy": "canary"})
     assert not runner.check_safety(world.run(130))
+
+
+def test_group_with_a_failed_job_runs_once_after_its_device_returns(world) -> None:
+    rejoin = {"rejoin": "keep_original"}
+    job = {"image": SERVICE["image"], "run": {}} | CRASH | rejoin
+    assert deploy(world, {"db": SERVICE | rejoin, "seed": job}, together=True) != ExitCode.OK
+    owner = world.nodes[world.container_runs[0].node]
+    owner.cut_power()
+    world.run(world.kernel.now + 15)
+    owner.boot()
+    runs = world.run(world.kernel.now + 40).container_runs
+    assert [each.node for each in runs if each.is_running] == [owner.name]
