@@ -156,8 +156,7 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
     workload = rules.workload(place)
     if workload is None or workload.failover == "none" or place.term <= 1:
         return False
-    planned = rules.device.planned
-    is_in_rollout = place.version == newest.fallback and (place.slot in planned or not planned)
+    is_in_rollout = place.version == newest.fallback and place.slot in rules.device.planned
     return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
 
 

@@ -8,6 +8,7 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
+from edge.sim import network
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
@@ -147,3 +148,16 @@ def test_group_with_a_failed_job_runs_once_after_its_device_returns(world) -> No
     owner.boot()
     runs = world.run(world.kernel.now + 40).container_runs
     assert [each.node for each in runs if each.is_running] == [owner.name]
+
+
+def test_unreported_takeover_ends_when_a_rollout_leaves_the_failover_plan_empty(world) -> None:
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert run(world, "node label n1 role=db") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    links = network.links_between_groups(["n1", network.BROKER], ["n2", "n3"])
+    world.run(20).network.cut_links(links)
+    assert [each.node for each in world.run(30).container_runs] == ["n1", "n2"]
+    assert deploy(world, {"db": SERVICE | {"every": "role=db"}}, rollout=ROLLOUT) == ExitCode.OK
+    world.network.restore_links(links)
+    runs = world.run(world.kernel.now + 30).container_runs
+    assert [each.slot for each in runs if each.is_running] == ["shop/db@n1"]
