@@ -84,13 +84,17 @@ def test_broken_system_rolls_back(
     assert not has_second_wave_started(device)
 
 
-def test_healthy_system_opens_the_second_wave_and_outlives_the_boot_watchdog(
+def test_healthy_system_opens_the_second_wave(
     device: ImageDevice, variants: Variants, data: str
 ) -> None:
     device.upgrade(variants.build("healthy"), DEADLINE)
     status = device.wait_for_result()
     assert status["state"] == "committed", status["reason"]
     wait(lambda: has_second_wave_started(device), "the second wave downloads")
+    assert device.inspect() == ("healthy", data)
+
+
+def test_healthy_system_outlives_the_boot_watchdog(device: ImageDevice, data: str) -> None:
     boot = device.run("cat /proc/sys/kernel/random/boot_id")
     timeout = "$(grep -Po 'tutti.trial=\\K\\d+' /proc/cmdline)"
     device.run(f"until [ $(cut -d. -f1 /proc/uptime) -gt $(({timeout} + 30)) ]; do sleep 5; done")
