@@ -113,6 +113,7 @@ class Kind(Enum):
     CRASH_LOOP = _Names("replicas")
     REPLICA_FLAPPING = _Names("replicas", "flapping")
     REPLICA_OUTDATED = _Names("replicas")
+    REPLICA_DUPLICATED = _Names("replicas")
     DEVICE_DOWNGRADED = _Names("replicas")
     LOG_FORWARDING_FAILED = _Names("logs", "log-forwarding-failed")
 

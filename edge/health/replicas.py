@@ -35,6 +35,11 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
     for row in rows.current_replicas:
         if row.healthy:
             yield from _check_healthy(row, rows.now)
+            if not row.wanted and row.slot in served:
+                summary = f"{row.slot} also runs on {row.node}, where it is no longer assigned"
+                advice = "if it stays, deploy a new revision or drain that device"
+                subject = replica_subject(row)
+                yield Problem(Kind.REPLICA_DUPLICATED, subject, "notice", summary, advice)
             continue
         is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(
             row, rows.ledger.deployments

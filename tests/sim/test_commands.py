@@ -23,8 +23,9 @@ ROLLOUT = {"healthy_for": "3s"}
 
 
 @pytest.fixture
-def world() -> Iterator[Simulation]:
-    simulation = Simulation(Scenario(seed=1, sites={"a": 3}, deployments={}, duration=0.0))
+def world(request: pytest.FixtureRequest) -> Iterator[Simulation]:
+    sites = getattr(request, "param", {"a": 3})
+    simulation = Simulation(Scenario(seed=1, sites=sites, deployments={}, duration=0.0))
     with edgectl.workstation(simulation, Facts(simulation).record):
         yield simulation.run(DEPLOY_TIME)
 
@@ -161,3 +162,15 @@ def test_unreported_takeover_ends_when_a_rollout_leaves_the_failover_plan_empty(
     world.network.restore_links(links)
     runs = world.run(world.kernel.now + 30).container_runs
     assert [each.slot for each in runs if each.is_running] == ["shop/db@n1"]
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_duplicate_at_another_site_is_reported_until_a_new_revision_removes_it(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    world.run(20).nodes["n1"].cut_power()
+    assert run(world.run(50), "node drain n2 --wait --timeout 60s") == ExitCode.OK
+    world.nodes["n1"].boot()
+    world.run(world.kernel.now + 20)
+    assert Kind.REPLICA_DUPLICATED in {each.kind for each in diagnosis.current_problems()}
+    assert run(world, "rollout undo shop --to 1 --yes --timeout 60s") == ExitCode.OK
+    assert sum(each.is_running for each in world.run(world.kernel.now + 15).container_runs) == 1
