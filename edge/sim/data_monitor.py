@@ -60,6 +60,7 @@ class DataMonitor:
     def check_start(self, run: ContainerRun) -> None:
         """Check the volumes of a container before its first write."""
         for volume, mounted in self.nodes[run.node].mounted_volumes(run).items():
+            run.volume_identities |= {mounted.identity}
             if not self._writers:
                 self.oracle.kernel.after(POLL_INTERVAL, self._poll)
             self._writers.setdefault(volume, []).append(run)

@@ -72,6 +72,8 @@ class ContainerRun:
     """The container's exit code, or None if the daemon stopped it or the power was cut."""
     was_stopped: bool = False
     """Whether the daemon asked the container to stop."""
+    volume_identities: frozenset[str] = frozenset()
+    """These change when a volume is removed or set aside, and created again."""
     volumes: frozenset[str] = frozenset()
     """The named volumes that the container mounts."""
     workload: Workload | None = None

@@ -133,7 +133,8 @@ def _counted_starts(
     if start.volumes and job.run and not job.run.at:
         away = (e.term for e in earlier if e.node != start.node and e.term < start.term)
         left_in = max(away, default=0)
-        return [each for each in local if each.term >= left_in]
+        same_data = (each for each in local if each.volume_identities == start.volume_identities)
+        return [each for each in same_data if each.term >= left_in]
     if job.failover == "none":
         return [e for e in earlier if e in local or e.term >= start.term or e.exit_code == 0]
     return local if job.failover == "available" else list(earlier)
