@@ -26,6 +26,7 @@ from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
+from node.failover.drains import DrainedReplicas
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
     FailoverEvent,
@@ -137,6 +138,7 @@ class FailoverLoop:
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
+    _drained: DrainedReplicas = field(init=False)
     _faults: GossipPublisher = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
@@ -168,6 +170,7 @@ class FailoverLoop:
         self._moving = MovingData(me=me, gossip=GossipPublisher(self.mesh))
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
+        self._drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
         if (promises := self.store.read_lease_votes()) is None:
             voter.suspend_voting(now)  # the promises made since boot are unknown
@@ -289,6 +292,7 @@ class FailoverLoop:
             self.request_report()
         self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
+        self._drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
         if not self._update_guard():
             return now + RETRY_DELAY
@@ -418,7 +422,7 @@ class FailoverLoop:
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
-            handed_over=data.handed_over,
+            handed_over=data.handed_over.union(self._drained.superseded(self.mesh.view)),
         )
         histories = {s: e for s, e in self._power_cuts.history.known.items() if s in outcome.owned}
         return FailoverDecision(

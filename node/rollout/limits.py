@@ -32,7 +32,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     versions: Mapping[str, int] = field(default_factory=dict)
     """The revision that each replica last ran on its previous owner, if known."""
     handed_over: frozenset[str] = frozenset()
-    """The replicas whose data this device has handed to a neighbour."""
+    """The replicas whose data was handed to a neighbour, or that a drain has moved."""
 
     @property
     def failover_replica_ids(self) -> frozenset[str]:

@@ -165,10 +165,21 @@ def test_unreported_takeover_ends_when_a_rollout_leaves_the_failover_plan_empty(
 
 
 @pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_duplicate_at_another_site_ends_when_its_device_hears_of_the_drain(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    world.run(20).nodes["n1"].cut_power()
+    assert run(world.run(50), "node drain n2 --wait --timeout 60s") == ExitCode.OK
+    world.nodes["n1"].boot()
+    world.run(world.kernel.now + 20)
+    assert [each.node for each in world.container_runs if each.is_running] == ["n3"]
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
 def test_duplicate_at_another_site_is_reported_until_a_new_revision_removes_it(world) -> None:
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     world.run(20).nodes["n1"].cut_power()
     assert run(world.run(50), "node drain n2 --wait --timeout 60s") == ExitCode.OK
+    world.nodes["n2"].cut_power()
     world.nodes["n1"].boot()
     world.run(world.kernel.now + 20)
     assert Kind.REPLICA_DUPLICATED in {each.kind for each in diagnosis.current_problems()}

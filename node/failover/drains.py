@@ -1,0 +1,41 @@
+"""Tells a replica's earlier owners that an operator has drained a later one.
+
+The drain may move the replica to another site. An earlier owner that returns then sees no claim to
+yield to, and would refuse the removal, for which the hub alone is no authority.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec import Struct
+
+from edge.names import Slot
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.failover.models import replica_hash
+from node.failover.update_permits import GossipPublisher
+
+
+class DrainedReplicas(Struct):
+    """Gossips the terms of the replicas that this device owned when it was last drained."""
+
+    agent: Agent
+    gossip: GossipPublisher
+    _before_drain: dict[str, bytes] = {}
+
+    def announce(self, owned: Mapping[Slot, int]) -> None:
+        if self.agent.device_status().scheduling == "drained":
+            self.gossip.publish(self._before_drain)
+        else:
+            self._before_drain = {self._key(slot): term.to_bytes(8) for slot, term in owned.items()}
+
+    def superseded(self, view: MeshView) -> Iterator[str]:
+        """Yield the local replicas that left the site after a drain of a later owner."""
+        for slot in self.agent.assigned.keys() - self.agent.device_status().planned.keys():
+            key = self._key(slot)
+            term = self.agent.assigned[slot].term
+            if any(int.from_bytes(view.gossip_body(each, key)) > term for each in view.peers):
+                yield slot
+
+    def _key(self, slot: str) -> str:
+        """The revision is part of the key, because a recreated deployment repeats the terms."""
+        return f"drained:{replica_hash(slot):x}:{self.agent.assigned_revision(slot)}"
