@@ -185,3 +185,13 @@ def test_duplicate_at_another_site_is_reported_until_a_new_revision_removes_it(w
     assert Kind.REPLICA_DUPLICATED in {each.kind for each in diagnosis.current_problems()}
     assert run(world, "rollout undo shop --to 1 --yes --timeout 60s") == ExitCode.OK
     assert sum(each.is_running for each in world.run(world.kernel.now + 15).container_runs) == 1
+
+
+def test_move_fails_if_the_source_returns_with_diverged_data(world) -> None:
+    replicated = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | replicated}) == ExitCode.OK
+    source = world.run(35).nodes["n1"]
+    source.cut_power()
+    world.kernel.after(2.0, source.boot)
+    assert run(world, "move shop/db.1 --to n2 --timeout 60s") == ExitCode.ROLLOUT_FAILED

@@ -8,6 +8,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.model.replication import DataStatus
+from edge.placement.data_moves import is_diverged_volume
 from edge.text_utils import join_truncated
 
 REFUSAL_TIMEOUT = 10.0
@@ -102,17 +103,15 @@ class MoveTracker(Struct, kw_only=True):
         nodes = rows.nodes if self.moving or self.unconfirmed else ()
         return self.review(nodes, rows.replicas, elapsed)
 
-    def sources_with_data(self, rows: FleetRows) -> list[str]:
-        """Return the source devices that have kept the data, as after a failover during a move."""
-        left = {row.data_left_on for row in rows.replicas if row.slot in self.moving}
-        originals = {
-            row.name
+    def has_source_kept_data(self, rows: FleetRows) -> bool:
+        """Return whether a source device still has the data, as after a failover during a move."""
+        left = (row.data_left_on for row in rows.replicas if row.slot in self.moving)
+        return not self.requests.keys().isdisjoint(left) or any(
+            data.role == "primary" and data.move != "handed-over"
             for row in rows.nodes
             for data in row.data or ()
-            if data.role == "primary" and data.move != "handed-over"
-            if self.moving.intersection(data.slots)
-        }
-        return sorted(self.requests.keys() & (left | originals))
+            if row.name in self.requests and self.moving.intersection(data.slots)
+        )
 
     def _may_succeed(self, status: DataStatus) -> bool:
         """Return whether a move is running, unless it looks for a target that cannot exist."""
@@ -151,22 +150,31 @@ class Move(Operation[FleetRows], kw_only=True):
     name: str
     tracker: MoveTracker
     _moved_at: float | None = None
+    _diverged: set[tuple[str, str]] | None = None
+    """The source's diverged volumes at the first poll. A new one has writes that did not move."""
 
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         moves = self.tracker.follow(rows, elapsed)
+        diverged = {
+            (each.deployment, each.volume)
+            for row in rows.nodes
+            for each in row.volumes or ()
+            if row.name in self.tracker.requests and is_diverged_volume(each.volume)
+        }
+        if self._diverged is None:
+            self._diverged = diverged
         if not moves.is_finished:
             return Progress("running", lines=moves.lines, is_active=moves.is_active)
         if moves.problems:
             why = "; ".join(sorted(set(moves.problems.values())))
             return Progress("failed", f"cannot finish {self.name}: {why}")
-        sources = self.tracker.sources_with_data(rows)
-        if not sources:
+        if diverged <= self._diverged and not self.tracker.has_source_kept_data(rows):
             return Progress("done")
         if self._moved_at is None:
             self._moved_at = elapsed
         if elapsed < self._moved_at + VOLUME_REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
-        why = f"it runs there, but {join_truncated(sources)} has not reported handing over the data"
+        why = "it runs there, but its former device has not reported handing over the data"
         return Progress("failed", f"cannot finish {self.name}: {why}; see `edgectl volumes`")
 
     @property
