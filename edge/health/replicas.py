@@ -38,8 +38,9 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             if not row.wanted and row.slot in served:
                 summary = f"{row.slot} also runs on {row.node}, where it is no longer assigned"
                 advice = "if it stays, deploy a new revision or drain that device"
-                subject = replica_subject(row)
-                yield Problem(Kind.REPLICA_DUPLICATED, subject, "notice", summary, advice)
+                yield Problem(
+                    Kind.REPLICA_DUPLICATED, replica_subject(row), "notice", summary, advice
+                )
             continue
         is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(
             row, rows.ledger.deployments

@@ -299,24 +299,17 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     }
     if not removed:
         return places
-    added = {
-        slot: new
-        for slot in places
-        if (new := moves.find_replica_spec(desired.deployments, slot))
-        and new[1].run is None
-        and _is_absent(new[1], desired.previous.get(new[0].name))
-    }
-    written = {
-        (places[slot], deployment.name, source)
-        for slot, (deployment, workload) in added.items()
-        for source in volumes.writable_mount_sources(workload)
-    }
-    shared = {
-        (parts_of(slot)[2], deployment.name, source)
-        for slot, (deployment, workload) in added.items()
-        for source in volumes.writable_mount_sources(workload)
-        if data_moves.replication_settings(deployment, workload)
-    }
+    written = set()
+    shared = set()
+    for slot, node in places.items():
+        new = moves.find_replica_spec(desired.deployments, slot)
+        name = deployment_of(slot)
+        if not new or new[1].run or not _is_absent(new[1], desired.previous.get(name)):
+            continue
+        for source in volumes.writable_mount_sources(new[1]):
+            written.add((node, name, source))
+            if data_moves.replication_settings(*new):
+                shared.add((parts_of(slot)[2], name, source))
     renamed = {
         slot
         for slot, old in removed.items()

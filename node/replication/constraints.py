@@ -72,15 +72,12 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
         return {}  # after a rollback, the unit's own replicas may never come
     unit = inputs.unit
     reason = decided.machine.decision.wait or decided.machine.decision.stop
-    users = (
-        each
-        for each in replicas
-        if each.deployment == unit.deployment
-        if each.slot not in unit.slots and "@" not in each.slot
-        if not named_volumes(each.workload).isdisjoint(unit.volumes)
-    )
-    waits: dict[str, str] = {}
-    for user in users:
+    waits = {}
+    for user in replicas:
+        if user.deployment != unit.deployment or user.slot in unit.slots or "@" in user.slot:
+            continue
+        if named_volumes(user.workload).isdisjoint(unit.volumes):
+            continue
         if user.version < inputs.newest.number:
             waits[user.slot] = SUPERSEDED
         elif reason and user.workload.name not in map(workload_of, unit.slots):

@@ -7,7 +7,7 @@ Source: Compose specification, "Interpolation", and fuzzing against ``docker com
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -112,19 +112,19 @@ def interpolate_text(text: str, scope: Scope) -> tuple[str, tuple[UnsetVariable,
         return text, ()
     result = None
     with suppress(InterpolationError):
-        result = _Expansion(scope, _closing_brace).run(text)
+        result = _Expansion(scope, _ANY_BRACE).run(text)
     if result and not ("\n" in text and any(each.is_required for each in result[1])):
         return result
     # Compose rejects some defaults that Tutti has always accepted, such as those of several lines.
-    return _Expansion(scope, _closing_variable_brace).run(text)
+    return _Expansion(scope, _VARIABLE_BRACE).run(text)
 
 
 class _Expansion:
     """Substitutes the variables of one value."""
 
-    def __init__(self, scope: Scope, find_end: Callable[[str, int], int]) -> None:
+    def __init__(self, scope: Scope, braces: re.Pattern[str]) -> None:
         self._scope = scope
-        self._find_end = find_end
+        self._braces = braces
         self._parts: list[str] = []
         self._length = 0
         self._substituted = 0
@@ -148,7 +148,7 @@ class _Expansion:
             self._append(text[at : mark.start()])
             at = mark.end()
             if mark["brace"]:
-                end = self._find_end(text, at)
+                end = _closing_brace(text, at, self._braces)
                 if end < 0:
                     problem = f"cannot find the end of {quote_value('${' + text[at : at + 20])}"
                     advice = "close it with }, or write $$ for a dollar sign"
@@ -191,26 +191,16 @@ class _Expansion:
             self._unset.append(UnsetVariable(name, word or "", bool(rule), self._length))
 
 
-def _closing_brace(text: str, at: int) -> int:
+def _closing_brace(text: str, at: int, braces: re.Pattern[str]) -> int:
     """Return the index of the brace that closes the one before ``at``, or -1.
 
-    Like Compose, this ignores the character after each ``{``, and takes the last ``}`` of the
-    line if the braces are not balanced.
+    Like Compose, `_ANY_BRACE` ignores the character after each ``{``, and takes the last ``}``
+    of the line if the braces are not balanced.
     """
     depth = 1
-    for brace in _ANY_BRACE.finditer(text, at):
+    for brace in braces.finditer(text, at):
         if brace[0] in {"\n", ""}:
             return text.rfind("}", at, brace.start())
-        depth += -1 if brace[0] == "}" else 1
-        if not depth:
-            return brace.start()
-    return -1
-
-
-def _closing_variable_brace(text: str, at: int) -> int:
-    """Return the index of the closing brace, or -1, counting only the braces of variables."""
-    depth = 1
-    for brace in _VARIABLE_BRACE.finditer(text, at):
         depth += -1 if brace[0] == "}" else 1
         if not depth:
             return brace.start()
