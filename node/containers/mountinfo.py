@@ -1,6 +1,9 @@
 """Parses /proc/self/mountinfo (proc(5)) to find a path's mount and its aliases."""
 
+from collections.abc import Iterator
 from typing import NamedTuple
+
+from edge.trust.host_access import is_path_within_folder
 
 DEVICE_FIELD = 2  # fields of mountinfo before the separator
 ROOT_FIELD = 3
@@ -15,20 +18,14 @@ class Mount(NamedTuple):
     point: str
     kind: str
     options: tuple[str, ...]
-
-
-class _Origin(NamedTuple):
-    """The source of a mount: its device, its root folder on that device, and its mount point."""
-
     disk: str
     root: str
-    point: str
+    """The folder of the disk that is mounted."""
 
 
 def find_mount(mountinfo: str, path: str) -> Mount | None:
     """Return the mount that contains ``path``; the topmost if several are stacked."""
-    mounts = [each for line in mountinfo.splitlines() if (each := _parse(line))]
-    above = [each for each in mounts if _is_at_or_below(path, each.point)]
+    above = [each for each in _parse(mountinfo) if is_path_within_folder(path, each.point)]
     # Equal points: the later line covers the earlier; max() keeps the first of equals.
     return max(reversed(above), key=lambda each: len(each.point), default=None)
 
@@ -38,47 +35,39 @@ def paths_to_same_folder(mountinfo: str, path: str) -> tuple[str, ...]:
 
     ``path`` itself comes first, even if no mount matches it.
     """
-    origins = [each for line in mountinfo.splitlines() if (each := _origin(line))]
-    above = [each for each in origins if _is_at_or_below(path, each.point)]
-    own = max(reversed(above), key=lambda each: len(each.point), default=None)
+    own = find_mount(mountinfo, path)
     if own is None:
         return (path,)
     inside = _joined(own.root, path.removeprefix(own.point.rstrip("/")))
     others = (
         _joined(each.point, inside.removeprefix(each.root.rstrip("/")))
-        for each in origins
-        if each.disk == own.disk and _is_at_or_below(inside, each.root)
+        for each in _parse(mountinfo)
+        if each.disk == own.disk and is_path_within_folder(inside, each.root)
     )
     return tuple(dict.fromkeys((path, *others)))
-
-
-def _origin(line: str) -> _Origin | None:
-    fields = line.partition(OPTIONAL_FIELDS_SEPARATOR)[0].split(" ")
-    if len(fields) <= MOUNT_POINT_FIELD:
-        return None
-    root = _unescape(fields[ROOT_FIELD])
-    point = _unescape(fields[MOUNT_POINT_FIELD])
-    return _Origin(fields[DEVICE_FIELD], root, point)
 
 
 def _joined(folder: str, rest: str) -> str:
     return f"{folder.rstrip('/')}/{rest.strip('/')}".rstrip("/") or "/"
 
 
-def _parse(line: str) -> Mount | None:
-    before, separator, after = line.partition(OPTIONAL_FIELDS_SEPARATOR)
-    if not separator:
-        return None
-    kind, _, rest = after.partition(" ")
-    options = tuple(rest.rpartition(" ")[2].split(","))
-    return Mount(_unescape(before.split(" ")[MOUNT_POINT_FIELD]), kind, options)
+def _parse(mountinfo: str) -> Iterator[Mount]:
+    for line in mountinfo.splitlines():
+        before, _, after = line.partition(OPTIONAL_FIELDS_SEPARATOR)
+        fields = before.split(" ")
+        if len(fields) <= MOUNT_POINT_FIELD:
+            continue
+        kind, _, rest = after.partition(" ")
+        yield Mount(
+            point=_unescape(fields[MOUNT_POINT_FIELD]),
+            kind=kind,
+            options=tuple(rest.rpartition(" ")[2].split(",")),
+            disk=fields[DEVICE_FIELD],
+            root=_unescape(fields[ROOT_FIELD]),
+        )
 
 
 def _unescape(text: str) -> str:
     for escape, character in OCTAL_PATH_ESCAPES.items():
         text = text.replace(escape, character)
     return text
-
-
-def _is_at_or_below(path: str, point: str) -> bool:
-    return point in {"/", path} or path.startswith(f"{point}/")

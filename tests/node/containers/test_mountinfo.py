@@ -13,7 +13,7 @@ not a line
 
 def test_finds_the_deepest_mount():
     result = mountinfo.find_mount(MOUNTINFO, "/run/tutti/secrets/x")
-    assert result == mountinfo.Mount("/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap"))
+    assert result[:3] == ("/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap"))
 
 
 def test_later_mount_hides_an_earlier_one():
