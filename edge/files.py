@@ -73,6 +73,19 @@ def write_without_fsync(path: str, content: bytes) -> None:
         raise StoreError(f"cannot write {path}: {error.strerror}") from error
 
 
+@contextmanager
+def replacing(path: Path, temporary: Path) -> Iterator[Path]:
+    """Yield ``temporary``; if the block succeeds, sync that file and rename it to ``path``."""
+    try:
+        yield temporary
+        with temporary.open("rb") as file:
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+    sync_folder(path.parent)
+
+
 def create(path: Path, content: bytes) -> None:
     """Create a file that only its owner can read, with fsync; raise `StoreError` if it exists."""
     try:

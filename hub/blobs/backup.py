@@ -1,6 +1,5 @@
 """Copies the blob store to and from a folder beside a backup file."""
 
-import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -51,13 +50,6 @@ def _version(path: Path) -> tuple[int, int]:
 
 def _copy_file(source: Path, target: Path) -> None:
     files.make_folder(target.parent)
-    temporary = target.with_name(".copying")
-    try:
+    with files.replacing(target, target.with_name(".copying")) as temporary:
         temporary.unlink(missing_ok=True)
         shutil.copy2(source, temporary)
-        with temporary.open("rb") as file:
-            os.fsync(file.fileno())
-        temporary.replace(target)
-    finally:
-        temporary.unlink(missing_ok=True)
-    files.sync_folder(target.parent)

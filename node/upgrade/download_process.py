@@ -127,16 +127,8 @@ def _intact_bases(job: DownloadJob) -> dict[str, StoredFile]:
 
 def _store(path: Path, parts: Iterable[bytes]) -> None:
     """Write a file, which gets its name only when it is complete and on the disk."""
-    temporary = path.with_suffix(".new")
-    try:
-        with temporary.open("wb") as file:
-            file.writelines(parts)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
-    files.sync_folder(path.parent)
+    with files.replacing(path, path.with_suffix(".new")) as temporary, temporary.open("wb") as file:
+        file.writelines(parts)
 
 
 def _print(kind: str, text: str) -> None:

@@ -67,16 +67,11 @@ def atomic_output_file(target: Path, mode: int = files.PRIVATE_MODE) -> Iterator
     token = secrets.token_hex(files.TEMPORARY_NAME_BYTES)
     temporary = target.with_name(f".{target.name}.{token}{files.TEMPORARY_SUFFIX}")
     try:
-        yield temporary
-        temporary.chmod(mode)
-        with temporary.open("rb") as file:
-            os.fsync(file.fileno())
-        temporary.replace(target)
-        files.sync_folder(target.parent)
+        with files.replacing(target, temporary):
+            yield temporary
+            temporary.chmod(mode)
     except OSError as error:
         raise ImageError(f"cannot write {target}: {error.strerror}") from error
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCallback) -> None:
