@@ -19,6 +19,7 @@ from node.bundles.messages import CHUNK_BYTES, FileRequest, Offer, Progress
 from node.bundles.reports import SiteReports
 from node.bundles.staging import ImportRecord, Staging
 from node.bundles.transfers import FileTransfers
+from node.failover.update_permits import GossipPublisher
 from node.images.source_config import BundleSourceConfig
 from node.lazy_service import OptionalService
 
@@ -56,7 +57,7 @@ class BundleService(OptionalService):
         self._timer: asyncio.TimerHandle | None = None
         self._fetching: set[str] = set()
         self._one_download = asyncio.Lock()
-        self._announced: dict[str, bytes] = {}
+        self._gossip = GossipPublisher(context.mesh)
         self._catch_up_since = 0.0
 
     async def run(self) -> None:
@@ -265,12 +266,7 @@ class BundleService(OptionalService):
 
     def _announce(self, key: str, entry: Offer | Progress | None) -> None:
         body = messages.encode(entry) if entry else b""
-        if body != self._announced.get(key, b""):
-            self._announced[key] = body
-            if body:
-                self._context.mesh.announce(key, body)
-            else:
-                self._context.mesh.withdraw(key)
+        self._gossip.publish({**self._gossip.entries, key: body})
 
     def _read_chunk(self, device: str, request: FileRequest) -> bytes:
         ledger = self._agent.ledger

@@ -25,6 +25,7 @@ from node.device.state_files import RunFolder
 from node.failover.loop import FailoverLoop
 from node.failover.reporting.site_view import HEARTBEAT_FORWARD_INTERVAL
 from node.failover.state_store import FailoverStore
+from node.failover.update_permits import GossipPublisher
 from node.lease.guard import LeaseGuard
 from node.settings import Settings
 from node.uplink import hub_discovery
@@ -65,7 +66,7 @@ class FailoverService:
     view_listeners: list[Callable[[], None]] = field(default_factory=list)
     """Called when the neighbours' state or gossip changes."""
     _loop: asyncio.AbstractEventLoop = field(init=False)
-    _is_proxied: bool = False
+    _uplink_gossip: GossipPublisher = field(init=False)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the mesh's view of the site changes."""
     _outbox: asyncio.Queue[tuple[str, bytes]] = field(
@@ -75,6 +76,7 @@ class FailoverService:
     def __post_init__(self) -> None:
         """Create the mesh, with no neighbours and no link to hub or broker."""
         self.mesh = self._create_mesh()
+        self._uplink_gossip = GossipPublisher(self.mesh)
         self.set_uplink_state(is_connected=False, is_passed_on=False)
 
     def open(self) -> None:
@@ -222,12 +224,7 @@ class FailoverService:
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:
         """Record whether the broker is reachable; ``is_passed_on`` means through a proxy."""
         self.mesh.set_hub_connectivity(hub=is_connected, broker=is_connected)
-        if is_passed_on != self._is_proxied:
-            self._is_proxied = is_passed_on
-            if is_passed_on:
-                self.mesh.announce(USES_HUB_PROXY_GOSSIP_KEY, b"1")
-            else:
-                self.mesh.withdraw(USES_HUB_PROXY_GOSSIP_KEY)
+        self._uplink_gossip.publish({USES_HUB_PROXY_GOSSIP_KEY: b"1" if is_passed_on else b""})
 
     def _publish(self, device: str, datagram: bytes) -> None:
         """Queue a datagram to send via the broker; drop it if the queue is full."""
