@@ -22,6 +22,7 @@ from netmesh import membership, wire
 from netmesh.cipher import Cipher
 from netmesh.membership import DeliverMessage, LocalMember, Membership, MeshIoAction, ViewChanged
 from netmesh.transport import SendDatagram, SendViaMqttBroker
+from netmesh.udp import open_udp_socket
 from netmesh.view import Address, MeshView, SiteMemberList
 
 DATAGRAMS_PER_TICK = 64
@@ -77,22 +78,10 @@ class Mesh(Struct, kw_only=True):
     def start(self) -> None:
         """Open the socket and start the thread; raise OSError if the port is in use."""
         host, _ = self.address
-        # One dual-stack socket: a second one would cause extra wake-ups.
-        is_dual = not host and socket.has_dualstack_ipv6()
-        family = socket.AF_INET6 if is_dual or ":" in host else socket.AF_INET
-        sock = socket.socket(family, socket.SOCK_DGRAM)
-        try:
-            if is_dual:
-                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
-            sock.settimeout(0.0)
-            sock.bind(self.address)
-        except OSError:
-            sock.close()
-            raise
-        self._socket = sock
-        self.address = sock.getsockname()[:2]
-        self._is_dual = is_dual
+        self._socket = open_udp_socket(self.address)
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+        self._is_dual = not host and self._socket.family == socket.AF_INET6
+        self.address = self._socket.getsockname()[:2]
         self._wakeup_pipe = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         self._thread = threading.Thread(target=self._run, name="mesh", daemon=True)
         self._thread.start()

@@ -14,6 +14,7 @@ from contextlib import suppress
 import msgspec
 
 from hub.relay.routing import PortRouter
+from netmesh.udp import open_udp_socket
 
 DATAGRAM_MAX = 65535
 DATAGRAMS_PER_READ = 64
@@ -45,7 +46,7 @@ class UdpRelay:
                 del self._open[port]
         for port in keys.keys() - self._open.keys():
             try:
-                sock = _listen(port)
+                sock = open_udp_socket(("", port))
             except OSError as error:
                 sys.stderr.write(f"cannot relay on UDP port {port}: {error}\n")
                 continue
@@ -65,17 +66,6 @@ class UdpRelay:
                 sys.stdout.write(f"{msgspec.json.encode(active).decode()}\n")
                 sys.stdout.flush()
                 reported = active
-
-
-def _listen(port: int) -> socket.socket:
-    is_dual = socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if is_dual else socket.AF_INET
-    sock = socket.socket(family, socket.SOCK_DGRAM)
-    sock.settimeout(0)
-    if is_dual:
-        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-    sock.bind(("", port))
-    return sock
 
 
 def _forward(sock: socket.socket, router: PortRouter) -> None:
