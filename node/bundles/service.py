@@ -304,10 +304,7 @@ class BundleService(OptionalService):
         return [each.device for each in peers if each.is_reachable]
 
     def _offer_of(self, device: str) -> Offer | None:
-        return messages.decode(self._gossip(device, OFFER_KEY), Offer)
+        return messages.decode(self._context.mesh.view.gossip_body(device, OFFER_KEY), Offer)
 
     def _progress_of(self, device: str) -> Progress | None:
-        return messages.decode(self._gossip(device, PROGRESS_KEY), Progress)
-
-    def _gossip(self, device: str, key: str) -> bytes:
-        return self._context.mesh.view.gossip.get(device, {}).get(key, b"")
+        return messages.decode(self._context.mesh.view.gossip_body(device, PROGRESS_KEY), Progress)
