@@ -23,7 +23,7 @@ async def exchange_addresses(mesh: Mesh, port: int, changed: asyncio.Event) -> N
         view = mesh.view
         indirect = [each.device for each in view.peers.values() if each.is_indirect]
         for device in indirect:
-            for address in _decode(view.gossip.get(device, {}).get(GOSSIP_KEY, b"")):
+            for address in _decode(view.gossip_body(device, GOSSIP_KEY)):
                 mesh.add_candidate_address(device, (address, port))
         if indirect and (own := _encode_own_addresses()) != announced:
             mesh.announce(GOSSIP_KEY, own)

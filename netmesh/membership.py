@@ -79,19 +79,11 @@ class LocalMember(Struct, frozen=True, kw_only=True):
     sequence: int = 0
 
 
-class MembershipSettings(Struct, frozen=True, kw_only=True):
-    """Options of the membership protocol."""
-
-    sends_handshakes: bool = True
-    """Whether this device actively contacts missing members."""
-
-
 @dataclass(slots=True)
 class Membership:
     """The membership state machine. ``now`` is always CLOCK_BOOTTIME, in seconds."""
 
     me: LocalMember
-    settings: MembershipSettings
     cipher: Cipher
     rng: Random
     started_at: float
@@ -130,11 +122,10 @@ class Membership:
     def deadline(self) -> float:
         """Return when to call `tick` next."""
         soonest = self.prober.deadline
-        sends_handshakes = self.settings.sends_handshakes
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
                 due_at = neighbour.failure_check.next_round_at
-            elif sends_handshakes and neighbour.state not in REACHABLE_STATES:
+            elif neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
                 continue
@@ -179,8 +170,7 @@ class Membership:
         effects += self.prober.process_probe_timeouts(now)
         effects += self._detect_failures(now)
         effects += self.prober.probe_next_peers(now)
-        if self.settings.sends_handshakes:
-            effects += self.handshakes.send_due_handshakes(now, has_broker=self.prober.has_broker)
+        effects += self.handshakes.send_due_handshakes(now, has_broker=self.prober.has_broker)
         return [*effects, *self._send_heartbeat(now)]
 
     def announce(self, key: str, body: bytes, now: float) -> list[MeshIoAction]:

@@ -18,7 +18,7 @@ from random import Random, SystemRandom
 
 from msgspec import Struct, field
 
-from netmesh import membership, wire
+from netmesh import wire
 from netmesh.cipher import Cipher
 from netmesh.membership import DeliverMessage, LocalMember, Membership, MeshIoAction, ViewChanged
 from netmesh.transport import SendDatagram, SendViaMqttBroker
@@ -168,8 +168,7 @@ class Mesh(Struct, kw_only=True):
         """Create a state machine, and replay the persistent requests into it."""
         # Wall-clock milliseconds, so that gossip after a restart is newer than before.
         me = LocalMember(device=self.device, sequence=int(time.time() * 1000))
-        settings = membership.MembershipSettings()
-        machine = Membership(me, settings, self.cipher, self.rng, seconds_since_boot())
+        machine = Membership(me, self.cipher, self.rng, seconds_since_boot())
         self._requests.clear()
         self._requests.extend(request for _, request in sorted(self._persistent.items()))
         return machine

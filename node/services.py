@@ -209,7 +209,7 @@ class ServiceRegistry:
             downloader=self._create_release_downloader,
             test_system=self._test_system,
             statuses=daemon.reporter.replica_statuses,
-            neighbours=lambda: sum(each.state == "alive" for each in mesh.view.peers.values()),
+            neighbours=lambda: len(mesh.view.alive_devices),
             is_hub_proxy=lambda: daemon.hub_proxy.is_listening,
             on_status_change=daemon.report_due.set,
             clock=daemon.clock,

@@ -54,11 +54,6 @@ class SlotInstaller:
         is_pi = (self._esp / AUTOBOOT_FILE).exists()
         self._loader = loader or (Tryboot(root, self._running) if is_pi else SystemdBoot(self._esp))
 
-    @property
-    def running_device(self) -> Path:
-        """Return the partition that holds the running root file system."""
-        return self._device(self._running)
-
     def inspect(self) -> Installed:
         description = msgspec.json.decode((self._root / SYSTEM_FILE.relative_to("/")).read_bytes())
         floor = files.read_small_file_or_empty(str(self._esp / "floor")).strip()

@@ -15,7 +15,6 @@ from edge.sealing import to_text
 from netmesh import wire
 from netmesh.cipher import PairwiseKeyCipher
 from netmesh.gossip import GossipStore
-from netmesh.membership import MembershipSettings
 from netmesh.transport import SendDatagram
 from netmesh.view import Address, SiteMemberList
 from netmesh.wire import AppMessage, GossipOnly, Hello, Payload, Ping
@@ -230,7 +229,8 @@ def test_false_address_hints_do_not_hide_a_device(seed):
     net.run(10)
     assert net.sent["n1"] < 20_000
     net.start("n2")
-    net.machines["n2"].settings = MembershipSettings(sends_handshakes=False)
+    for neighbour in net.machines["n2"].neighbours.values():
+        neighbour.handshake_at = float("inf")  # only n1 may make contact
     net.run_until(lambda: net.sees("n1", "n2") == "alive", 10)
 
 

@@ -17,7 +17,6 @@ from netmesh.membership import (
     DeliverMessage,
     LocalMember,
     Membership,
-    MembershipSettings,
     MeshIoAction,
 )
 from netmesh.transport import SendDatagram, SendViaMqttBroker
@@ -92,7 +91,7 @@ class Net:
         )
         rng = Random(f"{self.seed} {name} {self.now}")
         me = LocalMember(device=device.id)
-        made = Membership(me, MembershipSettings(), cipher, rng, self.now)
+        made = Membership(me, cipher, rng, self.now)
         self.machines[name] = made
         self._wakes.pop(name, None)
         self.mail[name] = []

@@ -14,7 +14,6 @@ from netmesh.membership import (
     DeliverMessage,
     LocalMember,
     Membership,
-    MembershipSettings,
     MeshIoAction,
     ViewChanged,
 )
@@ -60,7 +59,6 @@ class SimMesh:
     def __post_init__(self) -> None:
         self.membership = Membership(
             LocalMember(device=self.device, sequence=self.sequence),
-            MembershipSettings(),
             FakeCipher(self.device),
             self.rng,
             self.now,

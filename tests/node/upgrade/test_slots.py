@@ -68,7 +68,8 @@ class Card:
         self.cmdline = f"initrd={fields['initrd']} {fields['options']}"
         (self.root / "proc/cmdline").write_text(self.cmdline)
         self.installer = SlotInstaller(self.root)
-        name, part, *_ = self.installer.running_device.read_text().split()
+        label = re.search(r"root=PARTLABEL=(\S+)", self.cmdline)[1]
+        name, part, *_ = (self.root / "dev/disk/by-partlabel" / label).read_text().split()
         assert part.startswith("root")
         assert (self.root / f"efi{fields['linux']}").read_text() == f"{name} kernel"
         assert (self.root / f"efi{fields['initrd']}").read_text() == f"{name} initrd"

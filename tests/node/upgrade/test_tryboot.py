@@ -3,6 +3,7 @@
 import hashlib
 import itertools
 import os
+import re
 from contextlib import suppress
 
 import msgspec
@@ -93,7 +94,11 @@ class Board:
         (self.root / "proc/cmdline").write_text(FIRMWARE_OPTIONS + self.cmdline)
         self.installer = SlotInstaller(self.root)
         name = blob.removesuffix(" boot")
-        assert self.installer.running_device.read_text().startswith(f"{name} root|")
+        assert (
+            (self.partitions / re.search(r"root=PARTLABEL=(\S+)", self.cmdline)[1])
+            .read_text()
+            .startswith(f"{name} root|")
+        )
         return name
 
     def power_cycle(self):
