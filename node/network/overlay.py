@@ -32,7 +32,7 @@ TUNNEL_PORT_OFFSET = 1
 """Offset of the WireGuard UDP port from the gossip (mesh) port."""
 
 
-class GossipPublisher(Protocol):
+class OverlayMesh(Protocol):
     """The gossip operations that the overlay network needs from `netmesh.mesh`."""
 
     @property
@@ -55,7 +55,7 @@ class OverlayNetwork:
     def __init__(
         self,
         agent: Agent,
-        mesh: GossipPublisher,
+        mesh: OverlayMesh,
         port: int,
         slot_owner: Callable[[str], str],
         wake: Callable[[], None],
