@@ -169,7 +169,8 @@ def _add_replicas(
     state: DesiredState, choices: Mapping[str, RevisionChoice], inputs: DesiredStateInput
 ) -> None:
     """Add each replica at its chosen revision, or at its present one if a hold blocks that."""
-    revisions = inputs.rollback_policy.limits.revisions
+    policy = inputs.rollback_policy
+    revisions = policy.limits.revisions
     chosen = {slot: each.place for slot, each in choices.items() if each.place}
     for slot, place in chosen.items():
         if deferred := choices[slot].deferred:
@@ -181,6 +182,10 @@ def _add_replicas(
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
         if hold:
             state.held_updates[slot] = HeldUpdate(place, hold)
+            blue = policy.bake.state.blue_revision(before)
+            new = policy.limits.deployment_for_replica(place)
+            if blue and new and blue == new.fallback:
+                before = structs.replace(before, version=blue)  # the green one was never promoted
         state.places[slot] = structs.replace(place, version=before.version) if hold else place
 
 

@@ -195,3 +195,20 @@ def test_move_fails_if_the_source_returns_with_diverged_data(world) -> None:
     source.cut_power()
     world.kernel.after(2.0, source.boot)
     assert run(world, "move shop/db.1 --to n2 --timeout 60s") == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_dependant_waits_for_a_third_revision_at_the_one_that_serves(world, is_promoted) -> None:
+    rollout = ROLLOUT | {"strategy": "blue-green", "on_failure": "pause", "keep_for": "10s"}
+    settings = {"together": True, "rollout": rollout}
+    web = SERVICE | {"needs": ["db"]}
+    assert deploy(world, {"db": SERVICE, "web": web}, **settings) == ExitCode.OK
+    web |= {"env": {"BUILD": "2"}}
+    assert deploy(world, {"db": SERVICE, "web": web}, **settings) == ExitCode.OK
+    if is_promoted:
+        assert run(world, "rollout promote shop") == ExitCode.OK
+    world.run(world.kernel.now + 1)
+    assert deploy(world, {"db": SERVICE | CRASH, "web": web}, **settings) != ExitCode.OK
+    runs = world.run(world.kernel.now + 30).container_runs
+    versions = [each.version for each in runs if each.is_running and each.slot == "shop/web.1"]
+    assert versions == [2 if is_promoted else 1]
