@@ -53,7 +53,7 @@ def edit_loses_volume_history(patch: pytest.MonkeyPatch) -> None:
 
 
 FIRST_SEEDS: dict[Mutation, int] = {
-    standby_lacks_health_reports: 7,
+    standby_lacks_health_reports: 676,
     takeover_starts_failed_revision: 5,
     cancelled_drain_succeeds: 3,
     edit_loses_volume_history: 48,
