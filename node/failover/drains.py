@@ -21,6 +21,8 @@ class DrainedReplicas(Struct):
     agent: Agent
     gossip: GossipPublisher
     _before_drain: dict[str, bytes] = {}
+    _first_terms: dict[str, int] = {}
+    """The term in which each local replica came here, before it won any conflict."""
 
     def announce(self, owned: Mapping[Slot, int]) -> None:
         if self.agent.device_status().scheduling == "drained":
@@ -30,9 +32,11 @@ class DrainedReplicas(Struct):
 
     def superseded(self, view: MeshView) -> Iterator[str]:
         """Yield the local replicas that left the site after a drain of a later owner."""
-        for slot in self.agent.assigned.keys() - self.agent.device_status().planned.keys():
+        places = self.agent.assigned.values()
+        self._first_terms = {e.slot: self._first_terms.get(e.slot, e.term) for e in places}
+        for slot in self._first_terms.keys() - self.agent.device_status().planned.keys():
             key = self._key(slot)
-            term = self.agent.assigned[slot].term
+            term = self._first_terms[slot]
             if any(int.from_bytes(view.gossip_body(each, key)) > term for each in view.peers):
                 yield slot
 
