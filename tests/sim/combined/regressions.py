@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from edge.documents import Deployment
 from edge.names import deployment_of
-from edge.sim.device.runtime import ContainerRun
+from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from tests.sim.combined.facts import Facts, is_bad, signed_at
 
 SETTLED_SECONDS = 10.0
@@ -47,8 +47,11 @@ class RegressionMonitor:
         if signed_at(newest) > since:
             return None
         runs = [each for each in facts.runs(newest.name) if each.attempt is None]
-        bad = (e for e in runs if e.version == newest.version and is_bad(facts.workload(e)))
+        bad = [e for e in runs if e.version == newest.version and is_bad(facts.workload(e))]
         # A power cut may end a container before its revision has failed. The rollout then goes on.
+        # So it does after a single crash, if the replica then leaves the device.
+        if len(bad) == 1 and facts.workload(bad[0]).env[FAULT_VARIABLE] == "crash":
+            return None
         has_failed = any(e.is_running or e.was_stopped or e.exit_code is not None for e in bad)
         revision = facts.fallback(newest) if has_failed else newest
         if revision is None or (revision is newest and not self._has_finished_jobs(newest, since)):
