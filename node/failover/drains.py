@@ -31,13 +31,16 @@ class DrainedReplicas(Struct):
             self._before_drain = {self._key(slot): term.to_bytes(8) for slot, term in owned.items()}
 
     def superseded(self, view: MeshView) -> Iterator[str]:
-        """Yield the local replicas that left the site after a drain of a later owner."""
+        """Yield the local replicas that left the site in a drain of this or a later owner."""
         places = self.agent.assigned.values()
         self._first_terms = {e.slot: self._first_terms.get(e.slot, e.term) for e in places}
-        for slot in self._first_terms.keys() - self.agent.device_status().planned.keys():
+        status = self.agent.device_status()
+        for slot in self._first_terms.keys() - status.planned.keys():
             key = self._key(slot)
+            if status.scheduling == "drained" and key in self._before_drain:
+                self._first_terms[slot] = 0  # the move has begun, and outlasts an uncordon
             term = self._first_terms[slot]
-            if any(int.from_bytes(view.gossip_body(each, key)) > term for each in view.peers):
+            if not term or any(int.from_bytes(view.gossip_body(e, key)) > term for e in view.peers):
                 yield slot
 
     def _key(self, slot: str) -> str:

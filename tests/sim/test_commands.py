@@ -212,3 +212,11 @@ def test_dependant_waits_for_a_third_revision_at_the_one_that_serves(world, is_p
     runs = world.run(world.kernel.now + 30).container_runs
     versions = [each.version for each in runs if each.is_running and each.slot == "shop/web.1"]
     assert versions == [2 if is_promoted else 1]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_uncordon_during_a_move_to_another_site_leaves_one_replica(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    assert run(world.run(20), "node drain n1") == ExitCode.OK
+    assert run(world.run_for(1), "node uncordon n1") == ExitCode.OK
+    assert sum(each.is_running for each in world.run_for(30).container_runs) == 1
