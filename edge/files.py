@@ -86,6 +86,13 @@ def replacing(path: Path, temporary: Path) -> Iterator[Path]:
     sync_folder(path.parent)
 
 
+def write_at(descriptor: int, content: bytes, offset: int) -> None:
+    """Write all of ``content`` at an offset; one `os.pwrite` may write only a part."""
+    done = 0
+    while done < len(content):
+        done += os.pwrite(descriptor, content[done:], offset + done)
+
+
 def create(path: Path, content: bytes) -> None:
     """Create a file that only its owner can read, with fsync; raise `StoreError` if it exists."""
     try:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import IO
 
 from edge.errors import ImageError
+from edge.files import write_at
 from edge.image import target
 from edge.image.build import scale_progress
 from edge.image.content import tools
@@ -115,22 +116,16 @@ def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
     count = 0
     while chunk := image.read(CHUNK_BYTES):
         digest.update(chunk)
-        _write_at(disk, chunk, offset)
+        write_at(disk, chunk, offset)
         offset += len(chunk)
         count += 1
         if count % CHUNKS_PER_SYNC == 0:
             os.fdatasync(disk)
         report("writing", offset / size)
     os.fsync(disk)
-    _write_at(disk, head, 0)
+    write_at(disk, head, 0)
     os.fsync(disk)
     return digest.hexdigest()
-
-
-def _write_at(disk: int, chunk: bytes, offset: int) -> None:
-    done = 0
-    while done < len(chunk):
-        done += os.pwrite(disk, chunk[done:], offset + done)
 
 
 def _read_digest(disk: int, size: int, report: ProgressCallback) -> str:

@@ -5,9 +5,9 @@ operator who issued it is removed or loses fleet-wide permissions, or restoring 
 backup revokes it.
 """
 
-import hashlib
 import hmac
 
+from edge.blobs.image_index import sha256_digest
 from edge.documents import Integration
 from edge.trust import Ledger
 from hub.keys import readers
@@ -18,7 +18,7 @@ def find_integration_by_token(token: str, ledger: Ledger, revoked: str = "") -> 
 
     ``revoked`` holds the space-separated digests of tokens revoked by restoring a backup.
     """
-    digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
+    digest = sha256_digest(token.encode())
     for name, integration in sorted(ledger.integrations.items()):
         matches = bool(integration.token) and hmac.compare_digest(integration.token, digest)
         if matches and integration.is_on and not _is_revoked(integration, ledger, revoked):

@@ -4,7 +4,6 @@ If two entries have the same architecture, the one that Podman would pick is use
 Source: image-spec v1.1; containers/image, platform matching.
 """
 
-import hashlib
 import re
 from collections.abc import Collection, Iterable
 from typing import TypeVar
@@ -141,11 +140,6 @@ def declared_volume_paths(body: bytes) -> tuple[str, ...]:
 def decode_response(body: bytes, struct_type: type[T]) -> T:
     """Decode a registry response; raise `WireError` if it is invalid."""
     return decoding.decode(body, struct_type, "cannot parse the registry's response")
-
-
-def content_digest(body: bytes) -> str:
-    """Return the ``sha256:…`` digest by which a registry identifies these bytes."""
-    return f"sha256:{hashlib.sha256(body).hexdigest()}"
 
 
 def entries_by_architecture(entries: Iterable[OciDescriptor]) -> dict[str, OciDescriptor]:

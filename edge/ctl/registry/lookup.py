@@ -14,6 +14,7 @@ from typing import IO, TypeVar
 
 from msgspec import Struct
 
+from edge.blobs.image_index import sha256_digest
 from edge.ctl.output.interface import Notify
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DIGEST_PATTERN, OciDescriptor, OciManifest
@@ -105,7 +106,7 @@ class ImageLookup:
             raise explain_registry_error(reference, error) from error
         return Image(
             reference=f"{registry}/{access.repository_path(registry, name)}",
-            digest=indexes.content_digest(body),
+            digest=sha256_digest(body),
             platforms=known,
             tag=reference.tag,
         )
@@ -206,7 +207,7 @@ class _Repository(Struct, frozen=True):
         if DIGEST_PATTERN.fullmatch(digest):
             return self.manifest(digest)
         body = self._client.manifest(self.repository, reference.tag).body
-        self._cache.put(indexes.content_digest(body), body)
+        self._cache.put(sha256_digest(body), body)
         return body
 
     def manifest(self, digest: str) -> bytes:
@@ -263,7 +264,7 @@ class _Repository(Struct, frozen=True):
             raise WireError(f"cannot read image {self.repository}: it has no config")
         platform = indexes.decode_response(self.blob(config.digest), indexes.OciPlatform)
         name = platform.name or "unknown"
-        digest = indexes.content_digest(body)
+        digest = sha256_digest(body)
         return PlatformImage(architecture=name, manifest=digest, image_id=config.digest)
 
     def blob(self, digest: str) -> bytes:
@@ -297,9 +298,9 @@ class _Repository(Struct, frozen=True):
         if cached is not None:
             return cached
         body = fetch()
-        if indexes.content_digest(body) != digest:
+        if sha256_digest(body) != digest:
             what = f"{self._client.name}/{self.repository}@{digest}"
-            problem = f"cannot use {what}: the response has digest {indexes.content_digest(body)}"
+            problem = f"cannot use {what}: the response has digest {sha256_digest(body)}"
             raise ManifestError(f"{problem}; report the mismatch to the registry's owner")
         self._cache.put(digest, body)
         return body

@@ -7,7 +7,7 @@ corrupt or modified no longer matches its digest and counts as a cache miss.
 from pathlib import Path
 
 from edge import files
-from edge.ctl.registry import indexes
+from edge.blobs.image_index import sha256_digest
 
 MAX_CACHED_FILES = 1000  # a few kilobytes each
 
@@ -25,7 +25,7 @@ class ManifestCache:
             content = self._path(digest).read_bytes()
         except OSError:
             return None
-        return content if indexes.content_digest(content) == digest else None
+        return content if sha256_digest(content) == digest else None
 
     def put(self, digest: str, content: bytes) -> None:
         """Store content; a failure is ignored, as it only causes another fetch."""

@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self, assert_never
 
+from edge.files import write_at
 from node.replication.engine import reading
 from node.replication.engine.operations import (
     SET_ID_BITS,
@@ -178,9 +179,7 @@ def _put(parent: int, name: bytes, shape: Shape) -> None:
 def _write(parent: int, name: bytes, offset: int, data: bytes) -> None:
     _remove_unless(parent, name, "file")
     with _open_file(parent, name) as descriptor:
-        written = 0
-        while written < len(data):
-            written += os.pwrite(descriptor, data[written:], offset + written)
+        write_at(descriptor, data, offset)
 
 
 def _set_attributes(parent: int, name: bytes, attributes: Attributes, file_mask: int) -> None:

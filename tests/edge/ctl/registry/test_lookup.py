@@ -5,8 +5,8 @@ import json
 import pytest
 
 from edge import manifest
+from edge.blobs.image_index import sha256_digest
 from edge.ctl.output import terminal
-from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.lookup import ImageLookup, RegistryAccessError
 from edge.ctl.registry.manifest_cache import ManifestCache
@@ -25,7 +25,7 @@ class FakeRegistry(dict):
     def add(self, content, kind="manifest.v1", tag="", **platform):
         """Put a document in, as an entry for a platform if one is given."""
         body = content if isinstance(content, bytes) else json.dumps(content).encode()
-        digest = indexes.content_digest(body)
+        digest = sha256_digest(body)
         self[digest] = body
         if tag:
             self[tag] = body
@@ -49,7 +49,7 @@ class FakeRegistry(dict):
         body = self.get(question.path.rpartition("/")[2])
         if body is None:
             return ScriptedResponse(404, b"{}")
-        headers = (("Docker-Content-Digest", indexes.content_digest(body)),)
+        headers = (("Docker-Content-Digest", sha256_digest(body)),)
         return ScriptedResponse(200, body, headers)
 
 
