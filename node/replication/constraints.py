@@ -72,7 +72,7 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
         return {}  # after a rollback, the unit's own replicas may never come
     unit = inputs.unit
     reason = decided.machine.decision.wait or decided.machine.decision.stop
-    waits = {}
+    waits: dict[str, str] = {}
     for user in replicas:
         if user.deployment != unit.deployment or user.slot in unit.slots or "@" in user.slot:
             continue
