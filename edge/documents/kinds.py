@@ -74,6 +74,9 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         ),
         "maintenance": StoredDocumentKind(types=(operator_signed.Maintenance,), recipients="hub"),
         "site": StoredDocumentKind(types=(operator_signed.SiteSettings,), recipients="site"),
+        "network": StoredDocumentKind(
+            types=(operator_signed.SiteNetwork,), recipients="site", is_shared=True
+        ),
         # Enough for history and rollback.
         "deployment": StoredDocumentKind(
             types=(operator_signed.Deployment, operator_signed.Tombstone),

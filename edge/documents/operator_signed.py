@@ -249,6 +249,25 @@ class SiteSettings(SettingsDocument, frozen=True, tag="site"):
         return f"site/{self.site}"
 
 
+class SiteNetwork(SettingsDocument, frozen=True, tag="network"):
+    """How a site's devices use their LAN.
+
+    These are not fields of `SiteSettings`, because older releases would erase or reject them there.
+    """
+
+    site: Annotated[Name, Since(12)]
+    version: Counter
+    issued_at: Seconds
+    address: Short = ""
+    """The site's floating IPv4 address; "" for none."""
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the name of the revision history of this site's network settings."""
+        return f"network/{self.site}"
+
+
 class Secret(Document, frozen=True, tag="secret"):
     """A secret encrypted for one recipient; ``box`` holds a signed `SecretValue`."""
 

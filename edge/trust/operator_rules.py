@@ -16,6 +16,7 @@ from edge.documents import (
     Node,
     Revocation,
     Secret,
+    SiteNetwork,
     SiteSettings,
     Tombstone,
     Upgrade,
@@ -93,11 +94,23 @@ def verify_lease_quorum(context: VerificationInput) -> Refused | None:
 
 def verify_site_document(context: VerificationInput) -> Refused | None:
     """Verify a maintenance window or site settings: the signer needs access to the site."""
-    document = cast("Maintenance | SiteSettings", context.document)
+    document = cast("Maintenance | SiteSettings | SiteNetwork", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
     return authority.authorise_document(
         context, reach, f"site {document.site!r} is beyond the scope of the operator"
     )
+
+
+def verify_site_network(context: VerificationInput) -> Refused | None:
+    """Verify a site's network settings. They change the hosts, so they also need host access."""
+    from edge.services.floating_address import address_problem  # noqa: PLC0415 - saves memory
+
+    document = cast("SiteNetwork", context.document)
+    if document.address and (problem := address_problem(document.address)):
+        return Refused(reason="malformed", problem=f"the floating address is invalid: {problem}")
+    reach = _both(_devices_check(document.scope, (document.site, {})), host_access.has_host_access)
+    problem = f"the network settings of site {document.site!r} need an operator with host access"
+    return verify_site_document(context) or authority.authorise_document(context, reach, problem)
 
 
 def verify_deployment(context: VerificationInput) -> Refused | None:
@@ -299,6 +312,7 @@ RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
         Node: verify_device_approval,
         Voters: verify_lease_quorum,
         Maintenance: verify_site_document,
+        SiteNetwork: verify_site_network,
         SiteSettings: verify_site_document,
         Deployment: verify_deployment,
         Tombstone: verify_deployment_deletion,
