@@ -37,6 +37,8 @@ class Interface(Struct, frozen=True, kw_only=True):
     is_up: bool = True
     has_carrier: bool = True
     is_point_to_point: bool = False
+    mac: bytes = b""
+    """Empty unless the interface is Ethernet or Wi-Fi."""
 
 
 class InterfaceAddress(Struct, frozen=True, kw_only=True):
@@ -44,6 +46,7 @@ class InterfaceAddress(Struct, frozen=True, kw_only=True):
 
     address: str
     interface: int
+    prefix: int = 0
     is_secondary: bool = False
     """Whether the address is temporary, deprecated, or a second one in its subnet."""
 
@@ -55,6 +58,10 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     addresses: tuple[InterfaceAddress, ...] = ()
     gateways: frozenset[int] = frozenset()
     """Indices of interfaces with a default route."""
+    routers: frozenset[str] = frozenset()
+    """The next hops of the default routes."""
+    floating: tuple[InterfaceAddress, ...] = ()
+    """Floating addresses. They belong to the site, so they are not in ``addresses``."""
 
 
 def addresses_by_preference(state: NetworkState) -> tuple[str, ...]:

@@ -39,6 +39,7 @@ NOT_ALLOWED = 4
 UNREACHABLE = 5
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
+ADDRESS_HANDOVER_TIMEOUT = 5.0  # seconds; a conflict prevents the move
 HANDOVER_POLL_INTERVAL = 0.2
 """Seconds between checks whether `edge-node leave` has moved all replicas to other devices."""
 FLAG_HELP = {
@@ -342,10 +343,14 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
     os.kill(pid, signal.SIGUSR1)
     print("edge-node: moving replicas to other devices at this site", file=sys.stderr)
     until = time.monotonic() + options.within
+    address_deadline = min(until, time.monotonic() + ADDRESS_HANDOVER_TIMEOUT)
     site = dict[str, Any]()
     while time.monotonic() < until:
         time.sleep(HANDOVER_POLL_INTERVAL)
-        site = status.read(config.run).get("site_view", {})
+        current = status.read(config.run)
+        site = current.get("site_view", {})
+        if current.get("can_hand_over_address") and time.monotonic() < address_deadline:
+            continue
         if site.get("handed_over"):
             print("edge-node: all replicas that can fail over have been moved", file=sys.stderr)
             return 0

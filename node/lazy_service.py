@@ -31,6 +31,10 @@ class OptionalService:
         """Handle a neighbour's message; return False if it is not for this service."""
         return False
 
+    def features(self) -> tuple[str, ...]:
+        """Return the service's entries for the features in the status report."""
+        return ()
+
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         """Add the service's conditions to the statuses of the replicas that they concern."""
         return statuses

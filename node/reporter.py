@@ -79,6 +79,7 @@ class StatusReporter:
     def local_status(self) -> dict[str, Any]:
         """Return what `edge-node status` shows."""
         bundles = self._services.bundles.loaded
+        floating = self._services.floating_address.loaded
         return status.build_status(self._agent, self._hub.state, self.replica_statuses()) | {
             "pid": os.getpid(),
             "site_view": self._daemon.failover.failover_loop.status(),
@@ -86,6 +87,8 @@ class StatusReporter:
             "firewall": self._agent.facts.firewall,
             "problems": to_builtins(self._agent.problems.current()),
             "bundle": bundles.status if bundles else {},
+            "floating_address": to_builtins(floating.status) if floating else None,
+            "can_hand_over_address": self._daemon.failover.can_hand_over_address(),
             "upgrade": to_builtins(self._services.upgrade_status()),
             "written_at": self._daemon.clock(),
         }
@@ -108,6 +111,7 @@ class StatusReporter:
                 *site_dns.encode_status(self._daemon.network.dns.lan_status),
                 *self._daemon.failover.active_features(),
                 *self._boot_features,
+                *(each for service in self._services.loaded() for each in service.features()),
             ),
             upgrade=self._services.upgrade_status(),
         )

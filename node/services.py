@@ -22,6 +22,7 @@ from node.failover.service import FailoverService
 from node.host_checks import HostChecks
 from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
 from node.lazy_service import LazyService, OptionalService, WakeReason
+from node.network import peers
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from node.bundles.service import BundleService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
+    from node.network.floating.service import FloatingAddressService
     from node.reboot.coordinator import Coordinator
     from node.remote.call import RemoteCall
     from node.remote.dispatcher import CallDispatcher
@@ -115,6 +117,11 @@ class ServiceRegistry:
             is_needed=lambda: any(each.workload.logs_from for each in agent.replicas()),
             has_stored_state=daemon.runtime.logs.has_collector_folders,
             wakes_on=("container-start", "timer"),
+        )
+        self.floating_address = LazyService(
+            self._create_floating_address,
+            is_needed=lambda: bool(peers.floating_address(agent.ledger)),
+            wakes_on=("startup", "status", "neighbours"),
         )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.calls = LazyService(self._create_call_dispatcher)
@@ -276,6 +283,11 @@ class ServiceRegistry:
 
         daemon = self._daemon
         return LogForwarder(daemon.agent, daemon.host.logs, daemon.clock, daemon.report_due.set)
+
+    def _create_floating_address(self) -> "FloatingAddressService":
+        from node.network.floating.service import FloatingAddressService
+
+        return FloatingAddressService(self._daemon.failover, self._daemon.network)
 
     def _create_sharing(self) -> "SharingService":
         from node.images.sharing.service import SharingService

@@ -113,6 +113,9 @@ def format_status(status: dict[str, Any]) -> str:
         f"site    {status['site']}  labels {labels or '-'}",
         f"trust   version {status['trust']}, generation {status['generation']}",
     ]
+    if floating := status.get("floating_address"):
+        detail = f" ({floating['detail']})" if floating["detail"] else ""
+        lines.append(f"address {floating['address']} {floating['state']}{detail}")
     if status.get("trouble"):
         lines.append(f"podman  {status['trouble']}")
     problems = status.get("problems", ())

@@ -28,6 +28,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "action": EventKind(
         "device", "The device acted on a container or image, for example to start or pull it."
     ),
+    "address": EventKind(
+        "device", "The device took the site's floating address, stands by, or cannot hold it."
+    ),
     "alarm": EventKind(
         "hub", "Two machines use the same device key, or a device's disk was restored."
     ),

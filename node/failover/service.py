@@ -65,6 +65,8 @@ class FailoverService:
     """Each is offered a neighbour's message, and returns whether it handled it."""
     view_listeners: list[Callable[[], None]] = field(default_factory=list)
     """Called when the neighbours' state or gossip changes."""
+    can_hand_over_address: Callable[[], bool] = lambda: False
+    """Returns whether this device has the floating address, and a neighbour can take it."""
     _loop: asyncio.AbstractEventLoop = field(init=False)
     _uplink_gossip: GossipPublisher = field(init=False)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -147,8 +149,12 @@ class FailoverService:
 
     def active_features(self) -> tuple[str, ...]:
         """Return what the status report says about a reboot, so that the hub moves the gateway."""
+        return (REBOOTING_FEATURE,) if self.is_rebooting else ()
+
+    @property
+    def is_rebooting(self) -> bool:
         downtime = self.failover_loop.downtime
-        return (REBOOTING_FEATURE,) if downtime and downtime.tracker.is_handing_over else ()
+        return downtime is not None and downtime.tracker.is_handing_over
 
     def replica_owner_id(self, slot: str) -> str:
         """Return the id of the device that owns a replica, or "" if none does."""

@@ -46,6 +46,20 @@ class ConnectionCleaner:
             delete("--reply-src", address)
         _reset_callers(stale, backends)
 
+    def end_address_flows(self, address: str, *, was_holder: bool) -> None:
+        """End the flows to a floating address that has moved away from or to this device.
+
+        A new holder's old flows are those without NAT. Of the callers, only containers are reset.
+        """
+        filters = ("--orig-dst", address, *(() if was_holder else ("--reply-src", address)))
+        stale = [e for e in _list((*ESTABLISHED_TCP, *filters)) if e.caller in self.backends.live]
+        delete(*filters)
+        self.reset_callers(stale)
+
+    def reset_callers(self, connections: Collection[Connection]) -> None:
+        """Reset these TCP connections, except those that conntrack knows."""
+        _reset_callers(connections, self.backends)
+
     def close_stale_connections(self, table: NftTable, backends: Backends) -> None:
         """End the connections that the changes since the last call have made stale."""
         before = self.backends
@@ -93,6 +107,11 @@ def delete(*filters: str) -> None:
     """Delete conntrack entries. If conntrack is not installed, they expire instead."""
     with suppress(RuntimeFailure):
         commands.run("conntrack", "--delete", *filters)
+
+
+def list_connections_to(address: str) -> list[Connection]:
+    """Return the established TCP connections whose callers dialled this address."""
+    return list(_list((*ESTABLISHED_TCP, "--orig-dst", address)))
 
 
 def _list(filters: tuple[str, ...]) -> Iterator[Connection]:

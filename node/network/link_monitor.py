@@ -1,4 +1,4 @@
-"""Watch netlink for deleted network interfaces, such as a container's veth pair."""
+"""Watch netlink for changes of the network, such as the deletion of a container's veth pair."""
 
 import asyncio
 import socket
@@ -8,7 +8,11 @@ from contextlib import suppress
 from node.network.firewall import NETLINK_HEADER, NETLINK_RECEIVE_BYTES, open_netlink
 
 RTMGRP_LINK = 1
+IPV4_CONFIGURATION = 0x51  # RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
 RTM_DELLINK = 17
+EVENTS_PER_READ = 64
+EventFilter = Callable[[int, bytes], bool]
+"""Returns whether an event matters, given its message type and body."""
 
 
 def watch_interface_deletions(on_delete: Callable[[], None]) -> None:
@@ -17,17 +21,28 @@ def watch_interface_deletions(on_delete: Callable[[], None]) -> None:
     Without netlink, the next periodic refresh notices the deletion.
     """
     with suppress(OSError):
-        monitor = open_netlink(socket.NETLINK_ROUTE, RTMGRP_LINK)
-        asyncio.get_running_loop().add_reader(monitor, _read_event, monitor, on_delete)
+        watch(RTMGRP_LINK, lambda kind, _: kind == RTM_DELLINK, on_delete)
 
 
-def _read_event(monitor: socket.socket, on_delete: Callable[[], None]) -> None:
+def watch(groups: int, is_relevant: EventFilter, on_change: Callable[[], None]) -> None:
+    """Call ``on_change`` after each burst of relevant events of these multicast groups."""
+    monitor = open_netlink(socket.NETLINK_ROUTE, groups)
+    asyncio.get_running_loop().add_reader(monitor, _read_events, monitor, is_relevant, on_change)
+
+
+def _read_events(
+    monitor: socket.socket, is_relevant: EventFilter, on_change: Callable[[], None]
+) -> None:
+    has_changed = False
     try:
-        event = monitor.recv(NETLINK_RECEIVE_BYTES)
+        for _ in range(EVENTS_PER_READ):
+            event = monitor.recv(NETLINK_RECEIVE_BYTES)
+            if len(event) >= NETLINK_HEADER.size:
+                kind = NETLINK_HEADER.unpack_from(event)[1]
+                has_changed |= is_relevant(kind, event[NETLINK_HEADER.size :])
     except BlockingIOError:
-        return
-    except OSError:  # buffer overflow: events were lost, so assume a deletion
-        on_delete()
-        return
-    if len(event) >= NETLINK_HEADER.size and NETLINK_HEADER.unpack_from(event)[1] == RTM_DELLINK:
-        on_delete()
+        pass
+    except OSError:  # buffer overflow: events were lost
+        has_changed = True
+    if has_changed:
+        on_change()

@@ -17,7 +17,7 @@ from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
 from edge.names import Slot
 from edge.placement import ports
-from edge.services import policy
+from edge.services import policy, site_dns
 from edge.services.replica_names import ReplicaNames
 from node.containers import processes
 from node.containers.actions import Stop
@@ -27,7 +27,7 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import BLUE_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import inherited, link_monitor, nft_table, stale_connections
+from node.network import conntrack, inherited, link_monitor, nft_table, stale_connections
 from node.network.conntrack import ConnectionCleaner
 from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
@@ -35,6 +35,7 @@ from node.network.firewall import Firewall, conntrack_warning, is_table_missing
 from node.network.inherited import InheritedBackends
 from node.network.nft_table import FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
+from node.network.stale_connections import Connection
 
 NFTABLES_RETRY_DELAY = 5.0
 """Seconds before nftables is tried again after a failure."""
@@ -81,7 +82,7 @@ class NetworkManager:
         self._unobserved = agent.observed
         """The empty state that the agent has until Podman has listed the containers."""
         self._recheck: asyncio.TimerHandle | None = None
-        self._is_loaded = False
+        self.is_loaded = False
         """Whether the kernel's nftables table still matches what this daemon last wrote."""
         self._starting: dict[str, ContainerEndpoint] = {}
         """Replica ID → address and ports of its container that is starting."""
@@ -99,6 +100,7 @@ class NetworkManager:
         """Held only while the table is written, so a restore never waits for DNS or tunnels."""
         self._ruleset_changed = asyncio.Event()
         self._overlay: OverlayNetwork | None = None
+        self._floating_address = ""
         self.dns = DnsService(agent, self._veths)
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
         """A cache of the services each workload may call, and the config version it is for."""
@@ -188,8 +190,36 @@ class NetworkManager:
     def set_serverless_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
         """Route requests for serverless functions to the daemon's listening ports."""
         self._function_ports = listeners
-        # The first table has to wait until the containers are known.
-        if self._is_loaded or self._lock.locked():
+        self._wake_if_started()
+
+    @property
+    def lacks_site_ports(self) -> bool:
+        """Return whether this device does not answer for some site-wide port, or for site DNS."""
+        status = self.dns.lan_status
+        lacks_dns = status in site_dns.PROBLEMS and status != "port-published"
+        return lacks_dns or (self._overlay is not None and self._overlay.lacks_site_ports)
+
+    def set_floating_address(self, address: str) -> None:
+        """Set the address in the records of site DNS; "" for the addresses of the devices."""
+        if address != self._floating_address:
+            self._floating_address = address
+            self._wake_if_started()
+
+    async def list_clients(self, address: str) -> list[Connection]:
+        return await asyncio.to_thread(conntrack.list_connections_to, address)
+
+    async def reset_clients(self, connections: list[Connection]) -> None:
+        async with self._table_lock:  # all resets share one nftables set
+            await asyncio.to_thread(self._connections.reset_callers, connections)
+
+    async def end_address_flows(self, address: str, *, was_holder: bool) -> None:
+        async with self._table_lock:
+            end_flows = self._connections.end_address_flows
+            await asyncio.to_thread(end_flows, address, was_holder=was_holder)
+
+    def _wake_if_started(self) -> None:
+        """The first table has to wait until the containers are known."""
+        if self.is_loaded or self._lock.locked():
             self._wake.set()
 
     def _name_of(self, container: str) -> str:
@@ -258,7 +288,7 @@ class NetworkManager:
                     await asyncio.to_thread(self._firewall.replace_table, self._firewall.applied)
                     self._connections.forget_table()
                 except (EdgeError, OSError):  # the refresh tries again, and reports a failure
-                    self._is_loaded = False
+                    self.is_loaded = False
             self._wake.set()
 
     async def _refresh(self, *, is_fresh: bool) -> None:
@@ -273,7 +303,7 @@ class NetworkManager:
             async with self._lock:
                 await self._write(is_fresh=is_fresh)
         except EdgeError:
-            self._is_loaded = False  # perhaps the table is gone
+            self.is_loaded = False  # perhaps the table is gone
             raise
 
     async def _write(self, *, is_fresh: bool) -> None:
@@ -281,7 +311,7 @@ class NetworkManager:
         if self._overlay is not None:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
             state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
-        lan = self._overlay.lan_dns_records() if self._overlay else None
+        lan = self._overlay.lan_dns_records(self._floating_address) if self._overlay else None
         is_starting = self._overlay is not None and self._overlay.is_starting
         state = await self.dns.sync_servers(state, lan, is_starting=is_starting)
         async with self._table_lock:
@@ -304,10 +334,10 @@ class NetworkManager:
         if self._overlay is not None and self._overlay.is_starting and not backends.is_complete:
             unready = {each.address for each in state.published if each.name not in state.healthy}
             desired = self._inherited.keep_remote_backends(desired, backends.live, unready)
-        if not self._is_loaded:
+        if not self.is_loaded:
             await asyncio.to_thread(self._firewall.replace_table, desired)
             connections.forget_table()
-            self._is_loaded = True
+            self.is_loaded = True
         # Before the table changes, so that no connection to the new process is among them.
         if restarted := stale_connections.restarted_addresses(connections.backends, backends):
             await asyncio.to_thread(connections.close_connections_to, restarted, backends)

@@ -71,6 +71,8 @@ class OverlayNetwork:
         identity = agent.device.identity
         self.tunnel_port = port + TUNNEL_PORT_OFFSET
         self._tunnel = WireGuardInterface(identity.device, identity.wireguard, self.tunnel_port)
+        self.lacks_site_ports = False
+        """Whether a site-wide port is in use here, or is restricted to other devices."""
         self._is_connected = False
         """Whether the tunnels are needed, and configured."""
         self._announced: dict[str, bytes] | None = None
@@ -85,6 +87,7 @@ class OverlayNetwork:
         self._on_network: frozenset[tuple[str, str]] = frozenset()
         self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
         self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
+        self._site_wide_count = 0
         self._http: Mapping[tuple[str, str], int] = {}
         self._callable_functions: frozenset[tuple[str, str]] = frozenset()
         """The local serverless functions that have callers, and therefore need a tunnel."""
@@ -112,11 +115,13 @@ class OverlayNetwork:
         state = self._add_local_ports(state)
         self._announce(state, process_keys, is_known=bool(number))
         routes = self._routes
+        is_restricted = len(self._shared) < self._site_wide_count
         is_called = state.served or state.function_ports or state.site_ports
         has_calls = is_called or any(state.allowed.values())
         is_alone = len(numbers) == 1 and not routes.peers
         if not number or is_alone or not (has_calls or routes.remote_services):
             self._is_connected = False
+            self.lacks_site_ports = is_restricted
             self._report_problem("")
             return state
         remote_peers = [replace(e, address=self._relay.address(e.address)) for e in routes.peers]
@@ -135,13 +140,16 @@ class OverlayNetwork:
         taken: Collection[Port] = ()
         if state.site_ports:
             taken = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
+        free = _free_ports(state.site_ports, taken)
+        is_in_use = any(len(free[key]) < len(group) for key, group in state.site_ports.items())
+        self.lacks_site_ports = is_restricted or is_in_use
         return replace(
             state,
             number=number,
             remotes=remotes,
             process_ids=peers.remote_process_ids(numbers, view),
             has_all_remotes=self._has_all_remotes,
-            site_ports=_free_ports(state.site_ports, taken),
+            site_ports=free,
             remote_services=routes.remote_services,
             remote_gateways=[peers.device_address(each.number) for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
@@ -180,9 +188,9 @@ class OverlayNetwork:
         source = peers.device_address(numbers[ledger.me])
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
-    def lan_dns_records(self) -> peers.LanDnsRecords | None:
+    def lan_dns_records(self, floating: str) -> peers.LanDnsRecords | None:
         """Return the DNS records for the LAN, or None if site DNS is off."""
-        return peers.lan_dns_records(self._agent.ledger, self._mesh.view, _own_addresses)
+        return peers.lan_dns_records(self._agent.ledger, self._mesh.view, _own_addresses, floating)
 
     def device_subnets(self) -> Mapping[str, str]:
         """Return device names by subnet prefix, such as ``240.0.5``."""
@@ -240,6 +248,8 @@ class OverlayNetwork:
         served = {key: each.serves for key, each in services.items()}
         self._on_network = frozenset(key for key, each in services.items() if each.is_on_network)
         self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me)
+        workloads = (workload for each in deployments.values() for workload in each.workloads)
+        self._site_wide_count = sum(each.publish == "site" for each in workloads)
         self._http = peers.serverless_function_ports(deployments)
         inbound = peers.inbound_ports(served, self._shared, local)
         declared = peers.without_serverless_ports(inbound, self._http)

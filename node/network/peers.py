@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.documents import Deployment, Plan, SiteSettings
+from edge.documents import Deployment, Plan, SiteNetwork, SiteSettings
 from edge.model import Port, Serve
 from edge.names import SLOT
 from edge.placement.ports import http_trigger_service_port
@@ -301,13 +301,22 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
     }
 
 
+def floating_address(ledger: Ledger) -> str:
+    """Return the floating address of this device's site, or ""."""
+    network = ledger.newest(SiteNetwork).get(ledger.site_of(ledger.me))
+    return network.address if network else ""
+
+
 def lan_dns_records(
-    ledger: Ledger, view: MeshView, own_addresses: Callable[[], Sequence[str]] = tuple
+    ledger: Ledger,
+    view: MeshView,
+    own_addresses: Callable[[], Sequence[str]] = tuple,
+    floating: str = "",
 ) -> LanDnsRecords | None:
     """Return the DNS records for the LAN, or None if no operator has enabled them.
 
-    They cover the site-wide ports, so each name resolves to every online device that
-    serves the port.
+    They cover the site-wide ports, so each name resolves to the ``floating`` address, or else to
+    every online device that serves the port.
     """
     site = ledger.site_of(ledger.me)
     settings = ledger.newest(SiteSettings).get(site)
@@ -327,7 +336,7 @@ def lan_dns_records(
             name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
             addresses = records[name][0] if name in records else ()
             services = tuple(f"_{port.host}._{port.protocol}" for port in ports)
-            records[name] = ((*addresses, address), services)
+            records[name] = ((floating,) if floating else (*addresses, address), services)
     return dict(sorted(records.items()))
 
 

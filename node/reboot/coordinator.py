@@ -29,6 +29,7 @@ ACK_TIMEOUT = 5.0
 HANDOVER_TIMEOUT = 120.0
 FORCED_HANDOVER_TIMEOUT = 15.0
 GATEWAY_TIMEOUT = 15.0
+ADDRESS_TIMEOUT = 5.0
 LATE_JOB_TIMEOUT = 30.0
 """Seconds to wait for a job that started during the handover."""
 STOP_MARGIN = 30.0
@@ -139,6 +140,7 @@ class Coordinator(Struct, kw_only=True):
         timeout = FORCED_HANDOVER_TIMEOUT if self.is_forced else HANDOVER_TIMEOUT
         if blocker := await self._wait_for(partial(self._handover_blocker, healthy), timeout):
             return blocker
+        await self._wait_for(self._address_blocker, ADDRESS_TIMEOUT)  # a conflict prevents a move
         await self._wait_for(self._gateway_blocker, GATEWAY_TIMEOUT)  # the hub may have no other
         if self.is_forced:
             return ""
@@ -174,6 +176,9 @@ class Coordinator(Struct, kw_only=True):
             if is_moving and (slot in healthy or (replica.workload.run and slot in owned)):
                 return f"{slot} has not become healthy on another device"
         return ""
+
+    def _address_blocker(self) -> str:
+        return "it has the floating address" if self.failover.can_hand_over_address() else ""
 
     def _gateway_blocker(self) -> str:
         ledger = self.failover.agent.ledger

@@ -5,9 +5,11 @@ import sys
 
 OPTIONAL_PACKAGES = (
     "edge.bundles.",
+    "edge.services.floating_address",
     "node.bundles.",
     "node.images.sharing.",
     "node.logs.forwarding.",
+    "node.network.floating",
     "node.reboot.",
     "node.remote.",
     "node.replication.",

@@ -1,0 +1,1 @@
+"""The floating address of a site."""

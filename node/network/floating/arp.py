@@ -1,0 +1,72 @@
+"""Sends ARP probes and announcements (RFC 5227), which needs CAP_NET_RAW and AF_PACKET."""
+
+import socket
+import struct
+from array import array
+from contextlib import suppress
+
+ETH_P_ARP = 0x0806
+BROADCAST = b"\xff" * 6
+IPV4_OVER_ETHERNET = struct.pack("!HHBB", 1, 0x0800, 6, 4)
+PACKET = struct.Struct("!6sH6s4s6s4s")  # format, operation, sender's MAC and IP, target's
+REQUEST = 1
+REPLY = 2
+SENDER_MAC = slice(8, 14)
+SENDER_IP_OFFSET = 14
+PACKETS_PER_READ = 256
+SO_ATTACH_FILTER = 26
+BPF_INSTRUCTION = struct.Struct("HBBI")
+BPF_LOAD_WORD = 0x20
+BPF_JUMP_IF_EQUAL = 0x15
+BPF_RETURN = 0x06
+
+
+class ArpSocket:
+    """A non-blocking socket that receives only the ARP packets sent from one IP address."""
+
+    def __init__(self, interface: str, address: str) -> None:
+        self._address = socket.inet_aton(address)
+        self.socket = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        try:
+            self._attach_filter()
+            self.socket.bind((interface, ETH_P_ARP))
+        except OSError:
+            self.socket.close()
+            raise
+
+    def probe(self) -> None:
+        """Ask who has the address, without changing any machine's ARP cache."""
+        self._broadcast(REQUEST, bytes(4))
+
+    def announce(self) -> None:
+        """Send a gratuitous request and reply, because some clients accept only one of them."""
+        self._broadcast(REQUEST, self._address)
+        self._broadcast(REPLY, self._address)
+
+    def read_senders(self) -> frozenset[bytes]:
+        """Return the MAC addresses in the packets that have arrived."""
+        senders = set()
+        with suppress(OSError):  # no more packets, or the interface is down
+            for _ in range(PACKETS_PER_READ):
+                senders.add(self.socket.recv(PACKET.size)[SENDER_MAC])
+        return frozenset(senders)
+
+    def _broadcast(self, operation: int, sender: bytes) -> None:
+        interface, *_, mac = self.socket.getsockname()
+        target_mac = mac if operation == REPLY else bytes(6)
+        packet = PACKET.pack(IPV4_OVER_ETHERNET, operation, mac, sender, target_mac, self._address)
+        with suppress(OSError):  # a full queue is packet loss, and netlink reports a lost link
+            self.socket.sendto(packet, (interface, ETH_P_ARP, 0, 0, BROADCAST))
+
+    def _attach_filter(self) -> None:
+        """Have the kernel drop the LAN's other ARP packets, so that they wake no process."""
+        program = (
+            BPF_INSTRUCTION.pack(BPF_LOAD_WORD, 0, 0, SENDER_IP_OFFSET),
+            BPF_INSTRUCTION.pack(BPF_JUMP_IF_EQUAL, 0, 1, int.from_bytes(self._address)),
+            BPF_INSTRUCTION.pack(BPF_RETURN, 0, 0, PACKET.size),
+            BPF_INSTRUCTION.pack(BPF_RETURN, 0, 0, 0),
+        )
+        buffer = array("B", b"".join(program))
+        pointer, _ = buffer.buffer_info()
+        option = struct.pack("HP", len(program), pointer)
+        self.socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, option)

@@ -1,0 +1,276 @@
+"""Decides whether this device holds the site's floating address.
+
+ARP is the lock: a device takes the address only if no machine answers for it. Gossip decides who
+tries first, and which of two holders yields after a network split. So there are no terms, no
+quorum and no stored state, and the last device of a site still serves.
+"""
+
+from math import inf
+from typing import Literal
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.services.floating_address import State, Status
+from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
+from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK, network_partition_state
+from node.network.floating.arp_table import ArpTable
+from node.network.floating.claims import Claim, Penalty, read_claims
+
+Action = Literal["assign", "release", "probe", "announce", "reset-clients"]
+
+
+class ProbeSeries(Struct, frozen=True):
+    """The ARP probes that must go unanswered before a device takes the address."""
+
+    count: int
+    gap: float
+
+
+AFTER_LOST_HOLDER = ProbeSeries(3, 0.04)
+WITHOUT_KNOWN_HOLDER = ProbeSeries(5, 0.2)
+AGAINST_LIVE_HOLDER = ProbeSeries(16, 0.2)
+"""A hung daemon's mesh thread may still gossip its claim. Packet loss must not look the same."""
+LIFETIME = 10
+"""Seconds after which the kernel removes the address, unless the daemon renews it."""
+RENEW_INTERVAL = 3.0
+HOLDER_CHECK_INTERVAL = 2.0
+"""Seconds between the first standby's probes of a live holder; later standbys probe less often."""
+FAST_PROBE_INTERVAL = 0.25
+SLOW_PROBE_INTERVAL = 1.0
+ANSWER_LIFETIME = 1.5
+"""Seconds for which an answer, or the lack of one, is evidence."""
+ANNOUNCE_DELAYS = (0.3, 1.1, 3.0)
+"""Seconds from a change to its gratuitous ARP packets. A probe comes first, to find a rival."""
+ANNOUNCE_INTERVAL = 30.0
+MINORITY_MEMORY = 10.0
+STALE_CLAIM_PERIOD = 3.0
+"""Seconds after the end of a network split in which a rival's claim may be outdated."""
+
+
+class ElectionInput(Struct, frozen=True, kw_only=True):
+    """What a device observes at one moment."""
+
+    now: float
+    view: MeshView
+    candidacy: Claim
+    """This device's claim, without the fields that the election sets."""
+    is_assigned: bool
+    """Whether the kernel has the address."""
+    senders: frozenset[bytes]
+    """The MAC addresses that have used the address since the last step."""
+    obstacle: Status | None
+    """Why this device is not a candidate."""
+
+
+class Election(Struct, kw_only=True):
+    """One device's state for one address."""
+
+    me: str
+    holds: bool = False
+    """It starts as True if the previous daemon has left the address assigned."""
+    claim: Claim | None = None
+    """The entry to gossip."""
+    status: Status | None = None
+    due_at: float = inf
+    """When the next step is due if no input changes."""
+    live_claims: dict[str, Claim] = field(default_factory=dict)
+    _claims: dict[str, Claim] = field(default_factory=dict)
+    _arp: ArpTable = field(default_factory=ArpTable)
+    _actions: list[Action] = field(default_factory=list)
+    _candidate_since: float = inf
+    _vacant_since: float = inf
+    _outranked_since: float = inf
+    _restoring_since: float = inf
+    """When this holder found that the address was deleted, or had expired."""
+    _unanswered: int = 0
+    _probed_at: float = NEVER_TIMESTAMP
+    _renewed_at: float = NEVER_TIMESTAMP
+    _minority_at: float = NEVER_TIMESTAMP
+    _announced_at: float = NEVER_TIMESTAMP
+    _announce_times: list[float] = field(default_factory=list)
+    _announced_for: object = None
+
+    @property
+    def can_hand_over(self) -> bool:
+        """Return whether a neighbour would take the address if this device were leaving."""
+        return self.holds and any(e.penalty < Penalty.LEAVING for e in self.live_claims.values())
+
+    @property
+    def is_held_by_neighbour(self) -> bool:
+        return any(each.holds for each in self.live_claims.values())
+
+    def step(self, inputs: ElectionInput) -> list[Action]:
+        """Update `claim`, `status` and `due_at`, and return the actions to perform in order."""
+        self._actions = []
+        self.due_at = inf
+        own = self._observe(inputs)
+        if inputs.obstacle:
+            self.resign(inputs.obstacle)
+            return ["release"] if inputs.is_assigned else []
+        self._candidate_since = min(self._candidate_since, inputs.now)
+        if self.holds and self._has_lost_address(inputs):
+            self._restore(inputs.now)
+        elif self.holds:
+            self._keep(own, inputs)
+        else:
+            self._stand_by(own, inputs)
+        self.claim = replace(own, holds=self.holds)
+        self.status = self._describe(own.address, inputs.now)
+        return self._actions
+
+    def resign(self, obstacle: Status) -> None:
+        """Stop being the holder and a candidate."""
+        self._release()
+        self._candidate_since = inf
+        self.claim = None
+        self.status = obstacle
+
+    def _observe(self, inputs: ElectionInput) -> Claim:
+        """Read the gossip and the ARP packets; return this device's claim."""
+        peers = inputs.view.peers
+        self._claims = read_claims(inputs.view, inputs.candidacy.address)
+        self.live_claims = {d: e for d, e in self._claims.items() if peers[d].is_reachable}
+        senders = sorted(inputs.senders.difference(inputs.candidacy.macs))
+        self._arp.update(senders, self._claims, peers, inputs.now)
+        if self.holds and network_partition_state(inputs.view) == "held":
+            self._minority_at = inputs.now
+        was_minority = inputs.now - self._minority_at < MINORITY_MEMORY
+        return replace(inputs.candidacy, was_minority=was_minority)
+
+    def _describe(self, address: str, now: float) -> Status:
+        mac = self._arp.conflicting_mac(now)
+        if self.holds:
+            return Status(address, State.HOLDING, mac)
+        if mac and not self.is_held_by_neighbour:
+            return Status(address, State.CONFLICT, mac)
+        return Status(address, State.STANDBY)
+
+    def _stand_by(self, own: Claim, inputs: ElectionInput) -> None:
+        now = inputs.now
+        own_key = own.rank_key(self.me)
+        waiting = {d: e for d, e in self.live_claims.items() if not e.holds}
+        rank = sum(claim.rank_key(device) < own_key for device, claim in waiting.items())
+        # The successor of such a holder adds the address before the holder drops it.
+        handing_over = {d for d, e in self._claims.items() if e.penalty > own.penalty}
+        answers = (at for d, at in self._arp.neighbours.items() if d not in handing_over)
+        answered_at = max(answers, default=NEVER_TIMESTAMP)
+        holders = self.live_claims.keys() - waiting.keys() - handing_over
+        if bool(holders) != (self._vacant_since == inf):
+            self._vacant_since = inf if holders else now
+            self._unanswered = 0
+        if self._arp.strangers:
+            self._unanswered = 0
+            self._probe_every(SLOW_PROBE_INTERVAL * (1 + min(rank, 2)), now)
+        elif not holders:
+            # The first delay lets new candidates hear of each other.
+            start = max(self._vacant_since, self._candidate_since + TAKEOVER_DELAY_PER_RANK)
+            start = max(start, answered_at + FAST_PROBE_INTERVAL) + rank * TAKEOVER_DELAY_PER_RANK
+            had_holder = any(each.holds for each in self._claims.values())
+            self._try_to_take(AFTER_LOST_HOLDER if had_holder else WITHOUT_KNOWN_HOLDER, start, now)
+        elif all(_is_on_lan(inputs.view.peers[each]) for each in holders):
+            start = max(answered_at, self._candidate_since) + (rank + 1) * HOLDER_CHECK_INTERVAL
+            self._try_to_take(AGAINST_LIVE_HOLDER, start, now)
+        else:
+            self._wake_at(now + HOLDER_CHECK_INTERVAL)
+
+    def _try_to_take(self, series: ProbeSeries, start: float, now: float) -> None:
+        """Probe from ``start`` on, and take the address if nothing answers."""
+        if now < start or now - self._probed_at > ANSWER_LIFETIME:
+            self._unanswered = 0
+        due = self._probed_at + series.gap if self._unanswered else start
+        if now < due:
+            self._wake_at(due)
+        elif self._unanswered < series.count:
+            self._unanswered += 1
+            self._probe(now)
+            self._wake_at(now + series.gap)
+        else:
+            self._reset(holds=True)
+            self._renewed_at = self._announced_at = now
+            self._actions += ("assign", "announce", "reset-clients")
+
+    def _has_lost_address(self, inputs: ElectionInput) -> bool:
+        """A daemon that resumes after a pause may not yet have read that the address expired."""
+        may_have_expired = NEVER_TIMESTAMP < self._renewed_at < inputs.now - (LIFETIME - 1)
+        return may_have_expired or not inputs.is_assigned
+
+    def _restore(self, now: float) -> None:
+        """Add the address again, unless another machine has taken it. The claim stays meanwhile."""
+        self._restoring_since = min(self._restoring_since, now)
+        answers = self._arp.neighbours.values()
+        if self._arp.strangers or any(at >= self._restoring_since for at in answers):
+            self._release()
+        else:
+            self._try_to_take(AFTER_LOST_HOLDER, now, now)
+
+    def _keep(self, own: Claim, inputs: ElectionInput) -> None:
+        now = inputs.now
+        answering = {d for d, at in self._arp.neighbours.items() if now - at < ANSWER_LIFETIME}
+        claiming = {device for device, claim in self.live_claims.items() if claim.holds}
+        distant = {each for each in claiming if not _is_on_lan(inputs.view.peers[each])}
+        rivals = {d: e for d, e in self._claims.items() if d in answering or d in distant}
+        is_outranked = any(e.rank_key(d) < own.rank_key(self.me) for d, e in rivals.items())
+        self._outranked_since = min(self._outranked_since, now) if is_outranked else inf
+        is_weaker = any(rivals[each].weakness < own.weakness for each in answering & rivals.keys())
+        if is_weaker or now - self._outranked_since >= STALE_CLAIM_PERIOD:
+            self._release()
+            return
+        if now >= self._renewed_at + RENEW_INTERVAL:
+            self._renewed_at = now
+            self._actions.append("assign")
+        self._wake_at(self._renewed_at + RENEW_INTERVAL)
+        if self._announced_for != (self.live_claims, answering):  # a rival may have drawn clients
+            self._announced_for = (self.live_claims, answering)
+            self._announce_times = [now + delay for delay in ANNOUNCE_DELAYS]
+        if not is_outranked:
+            self._announce_if_due(now)
+        if rivals or self._announce_times:
+            self._probe_every(FAST_PROBE_INTERVAL, now)
+        elif own.was_minority or claiming or self._arp.strangers:
+            self._probe_every(SLOW_PROBE_INTERVAL, now)
+        else:
+            self._probe_every(ANNOUNCE_INTERVAL, now)
+
+    def _announce_if_due(self, now: float) -> None:
+        due = min(self._announce_times, default=self._announced_at + ANNOUNCE_INTERVAL)
+        if now >= due:
+            self._actions.append("announce")
+            if self._announce_times:
+                self._actions.append("reset-clients")
+            self._announced_at = now
+            self._announce_times = [each for each in self._announce_times if each > now]
+        self._wake_at(due)
+
+    def _probe_every(self, interval: float, now: float) -> None:
+        if now >= self._probed_at + interval:
+            self._probe(now)
+        self._wake_at(self._probed_at + interval)
+
+    def _probe(self, now: float) -> None:
+        self._probed_at = now
+        self._actions.append("probe")
+
+    def _release(self) -> None:
+        if self.holds:
+            self._reset(holds=False)
+            self._actions.append("release")
+
+    def _reset(self, *, holds: bool) -> None:
+        """Begin as the holder or as a standby, with another step at once."""
+        self.holds = holds
+        self._vacant_since = self._outranked_since = self._restoring_since = inf
+        self._minority_at = NEVER_TIMESTAMP
+        self._unanswered = 0
+        self._announced_for = None
+        if holds:
+            self._arp.neighbours.clear()  # the last answers of the previous holder
+        self._wake_at(NEVER_TIMESTAMP)
+
+    def _wake_at(self, at: float) -> None:
+        self.due_at = min(self.due_at, at)
+
+
+def _is_on_lan(peer: Peer) -> bool:
+    """Return whether ARP should reach a neighbour. If not, only its gossip counts."""
+    return peer.path == "direct" and not peer.is_indirect

@@ -1,0 +1,220 @@
+"""Holds the site's floating address, or stands by for it."""
+
+import asyncio
+import errno
+from collections.abc import Callable
+from contextlib import suppress
+
+import msgspec
+
+from edge.errors import EdgeError
+from edge.services import firewalls, floating_address
+from edge.services.floating_address import State, Status
+from node.failover.service import FailoverService
+from node.lazy_service import OptionalService
+from node.network import peers
+from node.network.floating import claims, clients
+from node.network.floating.claims import Claim, Penalty
+from node.network.floating.election import LIFETIME, Action, Election, ElectionInput
+from node.network.floating.lan import Lan
+from node.network.manager import NetworkManager
+
+RESTART_LIFETIME = 20
+"""Seconds for which the address outlives a daemon that was asked to stop."""
+STARTUP_POLL_INTERVAL = 0.25
+STEP_INTERVAL_MAX = 5.0
+CLIENT_LIST_INTERVAL = 9.0
+"""Seconds between listings of conntrack, each of which takes about 10 ms."""
+FORBIDDEN_BY_UNIT = (errno.EPERM, errno.EACCES, errno.EAFNOSUPPORT)
+TUNNEL_PROBLEMS = ("wireguard", "tunnel-traffic")
+
+
+class FloatingAddressService(OptionalService):
+    """Runs the election on timers, so that it renews the address while the daemon still starts."""
+
+    def __init__(
+        self,
+        failover: FailoverService,
+        network: NetworkManager,
+        create_lan: Callable[[Callable[[], None]], Lan] = Lan,
+    ) -> None:
+        self.status: Status | None = None
+        self._failover = failover
+        self._agent = failover.agent
+        self._network = network
+        self._lan = create_lan(self.wake)
+        self._site = ""
+        self._address = ""
+        self._election = Election(me=self._agent.ledger.me)
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_stopped = False
+        self._gossip = {claims.GOSSIP_KEY: b"a claim of the previous daemon"}
+        self._clients = clients.ClientList()
+        self._reset_due = asyncio.Event()
+        self._served_address = ""
+        """The address that this device has held, until its conntrack entries are deleted."""
+        failover.can_hand_over_address = lambda: self._election.can_hand_over
+
+    def features(self) -> tuple[str, ...]:
+        return (floating_address.encode_status(self.status),) if self.status else ()
+
+    def wake(self) -> None:
+        """Run one step of the election, and schedule the next."""
+        if self._timer:
+            self._timer.cancel()
+        if self._is_stopped:
+            return
+        self._follow_settings()
+        now = self._failover.failover_loop.clock()
+        if self._address:
+            delay = min(self._step(now), STEP_INTERVAL_MAX)
+            self._timer = asyncio.get_running_loop().call_later(max(0.0, delay), self.wake)
+        claim = self._election.claim
+        self._publish({claims.GOSSIP_KEY: msgspec.msgpack.encode(claim) if claim else b""})
+        self._report(self._election.status)
+        self._update_dns()
+
+    async def run(self) -> None:
+        """List and reset the clients' connections, until cancelled."""
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(CLIENT_LIST_INTERVAL):
+                        await self._reset_due.wait()
+                try:
+                    await self._update_connections()
+                except (EdgeError, OSError) as error:
+                    self._agent.emit_event("failed", "network", f"cannot reset clients: {error}")
+        finally:
+            self.wake()  # after a pause, another device may have the address
+            self._is_stopped = True
+            if self._lan.is_assigned:
+                with suppress(OSError):
+                    self._lan.assign(RESTART_LIFETIME)
+
+    def _follow_settings(self) -> None:
+        ledger = self._agent.ledger
+        settings = (ledger.site_of(ledger.me), peers.floating_address(ledger))
+        if settings != (self._site, self._address):
+            self._site, self._address = settings
+            self._lan.detach()
+            self._election = Election(me=ledger.me)
+            self._network.set_floating_address("")
+
+    def _step(self, now: float) -> float:
+        """Return the seconds until the next step."""
+        try:
+            inputs = self._observe(now)
+            for action in self._election.step(inputs):
+                self._perform(action)
+        except OSError as error:
+            state = State.NO_PERMISSION if error.errno in FORBIDDEN_BY_UNIT else State.FAILED
+            self._election.resign(Status(self._address, state, str(error)))
+            self._lan.detach()
+            return STEP_INTERVAL_MAX
+        if inputs.obstacle and inputs.obstacle.state == State.STARTING:
+            return STARTUP_POLL_INTERVAL
+        return self._election.due_at - now
+
+    def _observe(self, now: float) -> ElectionInput:
+        attachment = self._lan.attach(self._address)
+        if self._election.status is None:
+            self._election.holds = self._lan.is_assigned
+            if self._lan.is_assigned:
+                self._served_address = self._address
+        state = self._find_obstacle()
+        # Such a holder keeps the address for now. A broken tunnel may be the fault of its far end.
+        is_tolerated = self._election.holds and state in {State.STARTING, State.NO_TUNNEL}
+        obstacle = Status(self._address, state) if state and not is_tolerated else None
+        penalty = Penalty.LEAVING if state == State.NO_TUNNEL else self._penalty()
+        return ElectionInput(
+            now=now,
+            view=self._failover.mesh.view,
+            candidacy=Claim(
+                self._address, attachment.macs, penalty=penalty, is_wireless=attachment.is_wireless
+            ),
+            is_assigned=self._lan.is_assigned,
+            senders=self._lan.read_senders(),
+            obstacle=attachment.obstacle or obstacle,
+        )
+
+    def _find_obstacle(self) -> State | None:
+        ledger = self._agent.ledger
+        problems = {each.kind for each in self._agent.problems.current()}
+        if ledger.is_revoked(ledger.me):
+            return State.REVOKED
+        if "nftables" in problems:
+            return State.NO_NFTABLES
+        if firewalls.blocks_forwarding(self._agent.facts.firewall):
+            return State.FIREWALL
+        if problems.intersection(TUNNEL_PROBLEMS):
+            return State.NO_TUNNEL
+        return None if self._network.is_loaded else State.STARTING
+
+    def _penalty(self) -> Penalty:
+        if self._failover.failover_loop.is_leaving or self._failover.is_rebooting:
+            return Penalty.LEAVING
+        if self._agent.device_status().scheduling == "drained":
+            return Penalty.DRAINED
+        return Penalty.LACKS_PORTS if self._network.lacks_site_ports else Penalty.NONE
+
+    def _perform(self, action: Action) -> None:
+        match action:
+            case "assign":
+                self._lan.assign(LIFETIME)
+            case "release":
+                self._lan.release()
+            case "probe":
+                self._lan.probe()
+            case "announce":
+                self._lan.announce()
+            case "reset-clients":
+                self._reset_due.set()
+
+    def _publish(self, entries: dict[str, bytes]) -> None:
+        for key, body in entries.items():
+            if body == self._gossip.get(key, b""):
+                continue
+            self._gossip[key] = body
+            if body:
+                self._failover.mesh.announce(key, body)
+            else:
+                self._failover.mesh.withdraw(key)
+
+    def _report(self, status: Status | None) -> None:
+        if status == self.status:
+            return
+        self.status = status
+        self._failover.report_due.set()
+        if status and status.state != State.STARTING:
+            text = f"{status.state} ({status.detail})" if status.detail else status.state
+            self._agent.emit_event("address", status.address, text)
+
+    def _update_dns(self) -> None:
+        """Site DNS names the address once it has a holder, and keeps it through a failover."""
+        election = self._election
+        has_conflict = self.status is not None and self.status.state == State.CONFLICT
+        if election.holds or election.is_held_by_neighbour:
+            self._network.set_floating_address(self._address)
+        elif has_conflict or not (election.claim or election.live_claims):
+            self._network.set_floating_address("")
+
+    async def _update_connections(self) -> None:
+        is_reset_due = self._reset_due.is_set()
+        self._reset_due.clear()
+        address = self._address
+        has_moved = self._election.is_held_by_neighbour and not self._election.holds
+        if self._served_address and (has_moved or self._served_address != address):
+            self._publish(self._clients.update(()))
+            await self._network.end_address_flows(self._served_address, was_holder=True)
+            self._served_address = ""
+        if not self._election.holds:
+            return
+        if not self._served_address:
+            self._served_address = address
+            await self._network.end_address_flows(address, was_holder=False)
+        if is_reset_due:
+            view = self._failover.mesh.view
+            await self._network.reset_clients(clients.read_connections(view, address))
+        else:
+            self._publish(self._clients.update(await self._network.list_clients(address)))
