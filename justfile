@@ -126,6 +126,10 @@ sim-jobs SEEDS="300" *ARGS:
 sim-data SEEDS="300" *ARGS:
     python -m tests.sim.campaign data --seeds {{ SEEDS }} {{ ARGS }}
 
+# Simulate a floating address through faults and splits: `./dev sim-addresses 1000`
+sim-addresses SEEDS="300" *ARGS:
+    python -m tests.sim.campaign addresses --seeds {{ SEEDS }} {{ ARGS }}
+
 # Simulate random manifests, edits, commands and faults together: `./dev sim-combined 1000`
 sim-combined SEEDS="300" *ARGS:
     python -m tests.sim.campaign combined --seeds {{ SEEDS }} {{ ARGS }}

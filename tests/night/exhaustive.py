@@ -248,6 +248,12 @@ EXHAUSTIVE_PARTS = {
         ),
         (*NETWORK, "hub/relay", "node/uplink"),
     ),
+    "floating-address": Part(
+        20,
+        "the floating address, on a lab and in the simulator",
+        (*integration("floating_address"), "sim-addresses 1000"),
+        ("node/network", "netmesh"),
+    ),
     "network-faults": Part(
         15,
         "broken network programs, clients during updates, and changed addresses",

@@ -21,7 +21,7 @@ from itertools import count, product
 
 from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
-from tests.sim import rollouts, upgrade_scenarios
+from tests.sim import addresses, rollouts, upgrade_scenarios
 from tests.sim.combined import scenario as combined
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
@@ -29,6 +29,7 @@ FAILURES_MAX = 5  # stop after this many
 FRESH = 2**31
 ROLLOUTS = "rollouts"
 UPGRADES = "upgrades"
+ADDRESSES = "addresses"
 COMBINED = "combined"
 GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collection costs 20 %
 
@@ -76,7 +77,7 @@ def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
     if kind == UPGRADES:
         return f"./dev python -m tests.sim.upgrade_scenarios {result.seed}"
-    if kind in {ROLLOUTS, COMBINED}:
+    if kind in {ROLLOUTS, ADDRESSES, COMBINED}:
         return f"./dev python -m tests.sim.{kind} {result.seed}"
     return f"./dev python -m edge.sim {result.seed} {kind}"
 
@@ -108,6 +109,9 @@ def run_seed(work: tuple[str, int]) -> SeedResult:
             return SeedResult(seed, rollouts.replay(seed).problems)
         if kind == UPGRADES:
             return SeedResult(seed, upgrade_scenarios.find_problems(seed))
+        if kind == ADDRESSES:
+            problems, _ = addresses.replay(seed)
+            return SeedResult(seed, problems)
         if kind == COMBINED:
             outcome = combined.play(seed)
             return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)
@@ -159,7 +163,9 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
 def main() -> int:
     """Return 1 if an invariant was violated."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("kind", choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, COMBINED])
+    parser.add_argument(
+        "kind", choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, ADDRESSES, COMBINED]
+    )
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)

@@ -7,6 +7,7 @@ from typing import Any
 from edge.sim.broker import SimBroker
 from edge.sim.device.disk import SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import SimRuntime
 from edge.sim.device.updater import SimDownloader
@@ -27,6 +28,7 @@ class DaemonContext:
     broker: SimBroker
     disk: SimDisk
     ram: SimTmpfs
+    interface: SimInterface
     containers: SimRuntime
     booted_at: float
     wall: Callable[[], float]

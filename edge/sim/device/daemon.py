@@ -37,7 +37,12 @@ class SimDaemon:
     """
 
     host_checks = SimpleNamespace(refresh_facts=lambda: None)
-    network = SimpleNamespace(dns=SimpleNamespace(lan_status=""))
+    network = SimpleNamespace(
+        dns=SimpleNamespace(lan_status=""),
+        is_loaded=True,
+        lacks_site_ports=False,
+        set_floating_address=lambda _: None,
+    )
     hub_proxy = SimpleNamespace(is_listening=True)
 
     def __init__(self, context: DaemonContext) -> None:

@@ -19,6 +19,7 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
@@ -51,7 +52,7 @@ TIMELINE_EVENT_KINDS = frozenset(
     {
         "alive", "brake", "clock", "damaged", "dead", "failed", "homeless", "kept",
         "leaving", "moved", "refused", "replication", "run", "takeover", "yielded",
-        "upgrading", "upgraded", "upgrade failed",
+        "upgrading", "upgraded", "upgrade failed", "address",
     }
 )  # fmt: skip
 """The kinds of device events that appear in the timeline."""
@@ -76,6 +77,8 @@ class SimEnvironment:
     folder: Path = FAKE_PATH
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
     """The device at each network address."""
+    lans: dict[str, dict[str, SimInterface]] = field(default_factory=dict)
+    """The machines on the LAN of each site, by name."""
 
 
 @dataclass(slots=True, kw_only=True, repr=False)
@@ -87,6 +90,7 @@ class SimDevice:
     disk: SimDisk = field(init=False)
     containers: SimRuntime = field(init=False)
     ram: SimTmpfs = field(default_factory=SimTmpfs)
+    interface: SimInterface = field(init=False)
     journal: SimJournal = field(init=False)
     exchange: SimExchange = field(init=False)
     downloader: SimDownloader = field(init=False)
@@ -114,6 +118,10 @@ class SimDevice:
         shared = self.environment
         self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
+        segment = shared.lans.setdefault(self.spec.site, {})
+        self.interface = SimInterface(
+            name=name, kernel=shared.kernel, network=shared.network, segment=segment
+        )
         self.journal = SimJournal(self._on_event)
         folder = shared.folder / self.spec.key_name
         settings = Settings(state=folder / "state", run=folder / "run", mesh_port=fleet.MESH_PORT)
@@ -241,6 +249,7 @@ class SimDevice:
         self.kill_daemon()
         if self.updater:
             self.updater.kill()
+        self.interface.expiry.clear()
         self.containers.simulate_power_loss()
 
     def start_daemon(self) -> None:
@@ -375,6 +384,7 @@ class SimDevice:
             broker=shared.broker,
             disk=self.disk,
             ram=self.ram,
+            interface=self.interface,
             containers=self.containers,
             booted_at=self.booted_at,
             wall=self.wall_clock_time,

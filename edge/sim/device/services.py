@@ -3,16 +3,20 @@
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
+from typing import cast
 
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH, SimFolder
 from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
+from edge.sim.device.lan import SimLan
 from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.updater import SimDownloader
 from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
+from node.network.floating.lan import Lan
+from node.network.floating.service import FloatingAddressService
 from node.replication.coordinator import DataCoordinator
 from node.reporter import StatusReporter
 from node.services import DaemonParts, ServiceRegistry
@@ -86,7 +90,7 @@ class SimFailoverService(FailoverService):
 
 
 class SimServices(ServiceRegistry):
-    """Runs replication; on a device that has a real folder, also bundles and upgrades."""
+    """Runs replication and the floating address; with a real folder, also bundles and upgrades."""
 
     def __init__(self, daemon: DaemonParts, context: DaemonContext, thread: SimMainThread) -> None:
         super().__init__(daemon, context.exchange)
@@ -94,7 +98,7 @@ class SimServices(ServiceRegistry):
         self._thread = thread
         self._has_folder = not context.settings.state.is_relative_to(FAKE_PATH)
         if not self._has_folder:
-            self._all = [self.replication]
+            self._all = [self.replication, self.floating_address]
 
     def start(self) -> None:
         self.wake("startup")
@@ -122,6 +126,13 @@ class SimServices(ServiceRegistry):
         )
         loop.wakeup.set()
         return driver
+
+    def _create_floating_address(self) -> FloatingAddressService:
+        def create_lan(on_change: Callable[[], None]) -> Lan:
+            wake = partial(self._thread.after, 0.0, on_change)
+            return cast("Lan", SimLan(interface=self._context.interface, on_change=wake))
+
+        return FloatingAddressService(self._daemon.failover, self._daemon.network, create_lan)
 
     def _create_release_downloader(self) -> SimDownloader:  # type: ignore[override]
         return self._context.downloader

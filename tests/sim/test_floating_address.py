@@ -1,0 +1,150 @@
+"""The floating address in the simulator, one fault at a time."""
+
+from math import inf
+
+import pytest
+
+from edge.sim import network
+from edge.sim.network import LinkQuality
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site
+
+
+def new_site(count=3):
+    site = Site(Simulation(Scenario(seed=1, sites={"a": count}, deployments={}, duration=inf)))
+    site.simulation.run(3)
+    return site
+
+
+def serving_site(count=3):
+    """Return a site and its holder."""
+    site = new_site(count)
+    site.set_address(ADDRESS)
+    _, (holder,) = site.watch(8, interval=0.01)
+    return site, site.nodes[holder]
+
+
+def isolate(site, name, *also):
+    links = network.links_of_host(name, [*site.nodes, *also])
+    site.simulation.network.cut_links(links)
+    return links
+
+
+def test_address_moves_down_to_the_last_device_and_never_back():
+    site, first = serving_site()
+    first.cut_power()
+    _, (second,) = site.watch(2)
+    site.nodes[second].cut_power()
+    _, (last,) = site.watch(3)
+    first.boot()
+    assert site.watch(10) == [{last}]
+    assert site.client.arp_cache[ADDRESS] == last
+
+
+def test_address_stays_through_a_daemon_restart():
+    site, holder = serving_site()
+    holder.restart_daemon()
+    assert site.watch(15) == [{holder.name}]
+
+
+def test_paused_daemon_loses_the_address_and_does_not_renew_it_afterwards():
+    site, holder = serving_site()
+    holder.freeze_daemon(site.simulation.kernel.now + 13)
+    _, nobody, (successor,) = site.watch(18, interval=0.002)
+    assert not nobody
+    assert successor != holder.name
+
+
+def test_address_moves_if_only_the_main_thread_hangs(monkeypatch):
+    site, holder = serving_site()
+    monkeypatch.setattr(holder.daemon.thread, "_busy_until", inf)
+    _, _, (successor,) = site.watch(25)
+    assert successor != holder.name
+
+
+def test_drained_and_leaving_devices_hand_over_without_a_gap():
+    site, holder = serving_site(2)
+    site.simulation.operator.set_drained(holder.name, is_drained=True)
+    history = site.watch(3, interval=0.001)
+    (successor,) = history[-1]
+    assert successor != holder.name
+    daemon = site.nodes[successor].daemon
+    daemon.thread.after(0, daemon.failover.leave)
+    history += site.watch(3, interval=0.001)
+    assert history[-1] == {holder.name}  # a drained device is better than none
+    assert all(history)
+
+
+def test_only_device_keeps_the_address_in_a_drain():
+    site, holder = serving_site(1)
+    site.simulation.operator.set_drained(holder.name, is_drained=True)
+    assert site.watch(12) == [{holder.name}]
+
+
+@pytest.mark.parametrize("role", ["holder", "standby"])
+def test_majority_keeps_the_address_after_a_split(role):
+    site, holder = serving_site()
+    lone = holder.name if role == "holder" else min(site.nodes.keys() - {holder.name})
+    links = isolate(site, lone, network.BROKER)
+    split = site.watch(8)[-1]
+    site.simulation.network.restore_links(links)
+    (winner,) = split - {lone}
+    assert site.watch(6) == [{winner, lone}, {winner}]
+    assert site.client.arp_cache[ADDRESS] == winner
+
+
+def test_address_stays_if_both_sides_reach_the_broker():
+    site, holder = serving_site()
+    isolate(site, holder.name)
+    assert site.watch(15) == [{holder.name}]
+
+
+def test_address_stays_through_packet_loss():
+    site, holder = serving_site()
+    site.simulation.network.link_quality = LinkQuality(loss=0.3)
+    assert site.watch(40) == [{holder.name}]
+
+
+def test_address_of_another_machine_is_taken_only_after_it_has_left():
+    site = new_site()
+    tablet = site.add_machine("tablet")
+    tablet.expiry[ADDRESS] = 15
+    site.set_address(ADDRESS)
+    assert site.watch(18) == [set()]
+    reported = {(each.state, each.detail) for each in site.reported().values()}
+    assert reported == {("conflict", tablet.mac.hex(":"))}
+    assert len(site.watch(8)[-1]) == 1
+
+
+def test_holder_keeps_the_address_and_reports_a_later_stranger():
+    site, holder = serving_site(2)
+    tablet = site.add_machine("tablet")
+    tablet.expiry[ADDRESS] = inf
+    assert site.watch(34) == [{holder.name}]
+    assert site.reported()[holder.name].detail == tablet.mac.hex(":")
+    tablet.expiry.clear()
+    site.watch(12)
+    assert not site.reported()[holder.name].detail
+
+
+def test_changed_or_removed_address_is_released():
+    site, _ = serving_site()
+    site.set_address(OLD_ADDRESS)
+    assert not site.watch(4)[-1]
+    assert len(site.holders(OLD_ADDRESS)) == 1
+    site.set_address("")
+    site.watch(3)
+    assert not site.holders(OLD_ADDRESS)
+    assert not any(site.reported().values())
+
+
+@pytest.mark.parametrize(
+    ("problem", "state"), [("tunnel-traffic", "no-tunnel"), ("nftables", "no-nftables")]
+)
+def test_device_that_cannot_forward_is_no_candidate(problem, state):
+    site, holder = serving_site()
+    holder.daemon.thread.after(0, lambda: holder.daemon.agent.problems.report(problem, "", ""))
+    (successor,) = site.watch(4)[-1]
+    assert successor != holder.name
+    assert site.reported()[holder.name].state == state
