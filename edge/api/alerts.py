@@ -44,6 +44,8 @@ AlertKind = Literal[
     "volume-vanished",
     "device-degraded",
     "broker-unreachable",
+    "address-conflict",
+    "address-down",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

@@ -54,7 +54,7 @@ COMMANDS = {
     "registry": ("registry:registry", "Manage registry logins and mirrors."),
     "node": ("node:node", "Approve, label, cordon, drain, reboot or revoke devices."),
     "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),
-    "site": ("site:site", "Manage a site's failover quorum and DNS."),
+    "site": ("site:site", "Manage a site's address, DNS and quorum."),
     "dashboard": ("dashboard:dashboard", "Open the web dashboard."),
     "logs": ("logs:logs", "Print container logs."),
     "exec": ("exec:execute", "Run a command in a container."),

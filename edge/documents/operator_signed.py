@@ -255,7 +255,7 @@ class SiteNetwork(SettingsDocument, frozen=True, tag="network"):
     These are not fields of `SiteSettings`, because older releases would erase or reject them there.
     """
 
-    site: Annotated[Name, Since(12)]
+    site: Annotated[Name, Since(12, called="site address")]
     version: Counter
     issued_at: Seconds
     address: Short = ""

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from edge.api.alerts import AlertRow
 from edge.health import (
+    addresses,
     deployments,
     devices,
     disks,
@@ -43,6 +44,7 @@ _CHECKS = (
     devices.check_reconnects,
     devices.check_clocks,
     disks.check_space,
+    addresses.check_holders,
     dns.check_servers,
     sites.check_reachability,
     sites.check_sizes,

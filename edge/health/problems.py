@@ -67,6 +67,9 @@ class Kind(Enum):
 
     SITE_UNREACHABLE = _Names("sites")
     SITE_TOO_LARGE = _Names("sites")
+    ADDRESS_CONFLICT = _Names("address", "address-conflict")
+    ADDRESS_DOWN = _Names("address", "address-down")
+    ADDRESS_STANDBY_MISSING = _Names("address")
     DNS_NOT_SERVED = _Names("dns")
     NO_VOTERS = _Names("voters")
     QUORUM_LOST = _Names("voters")

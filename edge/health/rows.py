@@ -1,6 +1,6 @@
 """The input of `edge.health.find_problems`."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Literal
 
@@ -125,12 +125,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def devices_by_site(self) -> Mapping[str, Sequence[NodeRow]]:
-        """Return the approved devices of each site, sorted by site."""
-        sites: dict[str, list[NodeRow]] = {}
-        for row in self.devices.values():
-            if row.state != "pending":
-                sites.setdefault(row.site, []).append(row)
-        return dict(sorted(sites.items()))
+        return group_by_site(self.devices.values())
 
     @cached_property
     def current_replicas(self) -> Sequence[ReplicaRow]:
@@ -161,3 +156,12 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
             return False
         device = self.devices.get(row.node)
         return device is None or device.state not in {"dead", "leaving"}
+
+
+def group_by_site(nodes: Iterable[NodeRow]) -> Mapping[str, Sequence[NodeRow]]:
+    """Return the approved devices of each site, sorted by site."""
+    sites: dict[str, list[NodeRow]] = {}
+    for row in nodes:
+        if row.state not in {"pending", "revoked"}:
+            sites.setdefault(row.site, []).append(row)
+    return dict(sorted(sites.items()))

@@ -18,6 +18,8 @@ DELAYS: Mapping[Kind, float] = {
     Kind.DEVICE_REBOOTING: 10 * MINUTE,  # its neighbours wait as long
     Kind.DEVICE_DEGRADED: MINUTE,
     Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
+    Kind.ADDRESS_CONFLICT: 30.0,  # two devices hold it briefly in a handover
+    Kind.ADDRESS_DOWN: 30.0,
     Kind.SECRET_MISSING: MINUTE,
     Kind.SECRET_UNDELIVERED: MINUTE,
     Kind.ROLLOUT_BLOCKED: MINUTE,

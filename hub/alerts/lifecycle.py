@@ -41,6 +41,8 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
         "devices are down or unreachable, and their replicas run nowhere else",
         "edgectl get nodes",
     ),
+    "address-conflict": ("sites have a conflict over their floating address", "edgectl doctor"),
+    "address-down": ("sites have no device that holds their floating address", "edgectl doctor"),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
     "data-left-behind": (
         "replicas or volumes have data that was left behind or has diverged",

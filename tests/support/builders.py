@@ -35,6 +35,7 @@ from edge.documents import (
     Secret,
     SecretValue,
     SiteMember,
+    SiteNetwork,
     SiteSettings,
     Tombstone,
     Trust,
@@ -358,6 +359,12 @@ def maintenance(version: int = 1, **changes: Any) -> Maintenance:
     """Return a two-hour maintenance window for site ``home``."""
     made = Maintenance(fleet=FLEET, site="home", version=version, until=NOW + 7200, issued_at=NOW)
     return _changed(made, changes)
+
+
+def site_network(version: int = 1, **changes: Any) -> SiteNetwork:
+    """Return a floating address for the site "home"."""
+    made = SiteNetwork(fleet=FLEET, site="home", version=version, issued_at=NOW)
+    return _changed(made, {"address": "192.168.1.250", **changes})
 
 
 def site_settings(version: int = 1, **changes: Any) -> SiteSettings:

@@ -1,33 +1,38 @@
-"""`edgectl site`: manages a site's DNS, and the devices that vote in its failover quorum."""
+"""`edgectl site`: manages a site's floating address, its DNS and its failover quorum."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import click
 
 from edge.api.nodes import NodeRow
+from edge.ctl.apply import address_changes
 from edge.ctl.failover import initial_voters, voter_status, voters
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.options import GlobalOptions, global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.loop import Poller
 from edge.ctl.waiting.operation import BestEffort
 from edge.documents import SiteSettings, Voters
+from edge.health import addresses
 from edge.health.dns import silent_devices
-from edge.services import site_dns
+from edge.health.rows import group_by_site
+from edge.services import floating_address, site_dns
+from edge.text_utils import join_truncated
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
 """Seconds to wait for the devices to report that they answer DNS."""
+PORTS_SHOWN = 10
 
 
 @click.group()
 def site() -> None:
-    """Manage a site's failover quorum and DNS."""
+    """Manage a site's address, DNS and quorum."""
 
 
 @site.command("voters")
@@ -51,6 +56,64 @@ def manage_voters(
         if change is not None:
             status = _change(fleet, status, change, is_forced=force)
     opts.print_result(status, _format_voters(status))
+
+
+@site.command("address")
+@click.argument("site_name", metavar="SITE")
+@click.argument("address", required=False)
+@click.option("--off", is_flag=True, help="Remove the floating address.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait. Default: 30s.")
+@global_options
+def manage_address(
+    opts: GlobalOptions, site_name: str, address: str | None, *, off: bool, timeout: float | None
+) -> None:
+    """Show or set the floating IP address of SITE.
+
+    One device holds ADDRESS, and another takes it over if that device fails. Ports that are
+    published site-wide answer there, and so does site DNS. Choose a free IPv4 address of the site's
+    LAN, outside the DHCP range. If the devices refuse it, the previous setting is restored.
+    """
+    if address is not None and off:
+        raise click.UsageError("ADDRESS and --off are mutually exclusive")
+    if address is not None and (why := floating_address.address_problem(address)):
+        raise click.UsageError(f"cannot use {address!r} as a floating address: {why}")
+    with open_fleet(opts.context) as fleet:
+        if address or off:
+            changes = address_changes.plan_changes(fleet, {site_name: address or ""})
+            if documents := address_changes.new_documents(changes):
+                fleet.submit(*documents)
+            if error := address_changes.confirm_changes(fleet, changes, timeout):
+                raise error
+        _print_address(opts, fleet, site_name)
+    if address:
+        terminal.print_message("note: keep this address out of the DHCP range")
+
+
+def _print_address(opts: GlobalOptions, fleet: Fleet, site_name: str) -> None:
+    network = address_changes.current_network(fleet, site_name)
+    devices = _site_devices(fleet.snapshot.nodes(), site_name)
+    if not (devices or network.version):
+        raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
+    status = addresses.site_address(site_name, network.address, devices)
+    text = f"site {site_name}: {status.summary}"
+    ports = f"\n  {_format_site_ports(fleet, site_name)}" if status.address else ""
+    opts.print_result(status, text + ports)
+    if problem := addresses.find_problem(status):
+        summary = problem.summary.removeprefix(f"{text}; ")
+        terminal.print_message(f"warning: {summary}; {problem.advice}")
+
+
+def _format_site_ports(fleet: Fleet, site_name: str) -> str:
+    placed = {(e.deployment, e.workload) for e in fleet.snapshot.replicas() if e.site == site_name}
+    ports = sorted(
+        (port.host, "" if port.protocol == "tcp" else f"/{port.protocol}", name, workload.name)
+        for name, deployment in fleet.snapshot.deployments().items()
+        for workload in deployment.workloads
+        if workload.publish == "site" and (name, workload.name) in placed
+        for port in workload.ports
+    )
+    texts = (f"{port}{protocol} {name}/{workload}" for port, protocol, name, workload in ports)
+    return join_truncated(texts, PORTS_SHOWN) or 'no port has publish = "site" yet'
 
 
 @site.command()
@@ -82,6 +145,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
         is_enabled = settings is not None and settings.dns
         timeout = DNS_CONFIRMATION_TIMEOUT if is_on else 0.0
         devices = _wait_for_dns_status(fleet, site_name, timeout) if is_enabled else []
+        address = address_changes.current_network(fleet, site_name).address
     silent = silent_devices(devices)
     for name, (reason, remedy) in silent.items():
         terminal.print_message(f"warning: {name} does not answer DNS: {reason}; {remedy}")
@@ -89,11 +153,14 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     if is_enabled:
         answering = f"{len(devices) - len(silent)} of {len(devices)} devices answer"
         text = f"site {site_name}: DNS is on, {answering}"
+        if address:
+            text += f"; point clients at the floating address {address}"
     reasons = {name: reason for name, (reason, _) in silent.items()}
-    opts.print_result({"site": site_name, "dns": is_enabled, "not_answering": reasons}, text)
+    result = {"site": site_name, "dns": is_enabled, "not_answering": reasons, "address": address}
+    opts.print_result(result, text)
 
 
-def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> list[NodeRow]:
+def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> Sequence[NodeRow]:
     """Return a site's devices once the online ones report a DNS status, or after the timeout."""
 
     def has_all_reports(rows: tuple[NodeRow, ...]) -> bool:
@@ -104,8 +171,8 @@ def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> list[N
     return _site_devices(rows, site_name)
 
 
-def _site_devices(nodes: Iterable[NodeRow], site: str) -> list[NodeRow]:
-    return [row for row in nodes if row.site == site and row.state not in {"revoked", "pending"}]
+def _site_devices(nodes: Iterable[NodeRow], site: str) -> Sequence[NodeRow]:
+    return group_by_site(nodes).get(site, ())
 
 
 def _is_awaited(row: NodeRow) -> bool:

@@ -1,0 +1,107 @@
+"""Changes the floating addresses of sites, and restores those that the devices refuse."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.api.nodes import NodeRow
+from edge.ctl.fleet.fleet import Fleet, check_hub_supports_documents
+from edge.ctl.output.exits import CommandExit, not_found
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.addresses import AddressChanges
+from edge.documents import SiteNetwork
+from edge.errors import ConfigError
+from edge.health import addresses
+from edge.health.rows import group_by_site
+from edge.text_utils import join_truncated
+
+
+class AddressChange(Struct, frozen=True):
+    """The settings that a site should have. They need a signature only if they are new."""
+
+    network: SiteNetwork
+    previous_address: str
+    is_new: bool
+
+
+def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange, ...]:
+    """Return an entry for each site in ``wanted``; raise if a new address cannot work."""
+    devices = group_by_site(fleet.snapshot.nodes())
+    changes = []
+    problems: list[str] = []
+    for site, address in sorted(wanted.items()):
+        current = current_network(fleet, site)
+        if site not in devices and (address or not current.version):
+            raise not_found(f"site {site!r} has no approved device; see `edgectl get nodes`")
+        is_new = address != current.address or current.stream in fleet.snapshot.rejected
+        network = _next_version(fleet, current, address) if is_new else current
+        changes.append(AddressChange(network, current.address, is_new))
+        if is_new and address:
+            problems += (f"site {site}: {why}" for why in _objections(address, devices[site]))
+    check_hub_supports_documents(new_documents(changes), fleet.hub)
+    if problems:
+        raise ConfigError(f"cannot set the address of {join_truncated(problems, separator='; ')}")
+    return tuple(changes)
+
+
+def new_documents(changes: Iterable[AddressChange]) -> list[SiteNetwork]:
+    return [each.network for each in changes if each.is_new]
+
+
+def current_network(fleet: Fleet, site: str) -> SiteNetwork:
+    """Return a site's verified settings, or the defaults as version 0."""
+    default = SiteNetwork(fleet=fleet.context.fleet, site=site, version=0, issued_at=0.0)
+    return fleet.snapshot.documents("network/").newest(SiteNetwork).get(site, default)
+
+
+def _next_version(fleet: Fleet, network: SiteNetwork, address: str) -> SiteNetwork:
+    return replace(
+        network,
+        address=address,
+        version=fleet.store.next_document_version(network.stream),
+        issued_at=fleet.now(),
+        scope=fleet.local_operator.scope.name,
+    )
+
+
+def _objections(address: str, devices: Sequence[NodeRow]) -> Iterator[str]:
+    for row in devices:
+        if row.address == address:
+            yield f"{address} is the address of {row.name}; choose a free one in the same subnet"
+    if all(addresses.unavailable_state(row) == "too-old" for row in devices):
+        names = join_truncated(row.name for row in devices)
+        yield f"edge-node on {names} is too old for it; run `edgectl upgrade`"
+
+
+def confirm_changes(
+    fleet: Fleet, changes: Iterable[AddressChange], timeout: float | None
+) -> CommandExit | None:
+    """Wait for submitted changes, undo the refused ones, and return the error if there is one."""
+    pending = list(changes)
+    errors: list[CommandExit] = []
+    while pending:
+        operation = AddressChanges(networks=[each.network for each in pending])
+        poller = loop.Poller(fleet.hub.list_nodes_if_changed)
+        try:
+            loop.wait(operation, poller, timeout, show=lambda _rows, _progress: None)
+        except CommandExit as error:
+            errors.append(error)
+            break
+        restored = []
+        for change in pending:
+            progress = operation.by_site[change.network.site]
+            summary = progress.summary
+            if progress.state == "failed" and change.is_new:
+                restored.append(_next_version(fleet, change.network, change.previous_address))
+                summary += f"; restored the previous setting ({change.previous_address or 'off'})"
+            if progress.exit_code:
+                errors.append(CommandExit(progress.exit_code, summary))
+        if restored:
+            fleet.submit(*restored)
+        pending = [e for e in pending if operation.by_site[e.network.site].state == "running"]
+        pending += (AddressChange(each, each.address, is_new=False) for each in restored)
+    fleet.snapshot.refresh_rows()
+    if not errors:
+        return None
+    return CommandExit(errors[0].code, join_truncated(map(str, errors), separator="\n"))

@@ -1,0 +1,114 @@
+"""Floating addresses against a real hub in this process, whose devices only send reports."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from edge.ctl.hub.api import HubClient
+from edge.documents import SiteNetwork, schemas
+from edge.model import Held, Port
+from edge.services.floating_address import Status, encode_status
+from tests.support import builders, scripted_site
+
+pytestmark = pytest.mark.slow
+FIRST = "192.168.1.250"
+SECOND = "192.168.1.251"
+MAC = "02:00:00:00:00:99"
+OLD_RELEASE = schemas.encode_capabilities(11, "0.3.0")
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch, capsysbinary):
+    list_nodes = HubClient.list_nodes_if_changed
+    # Without an ETag the command sleeps between polls, which is when the devices act.
+    monkeypatch.setattr(
+        HubClient, "list_nodes_if_changed", lambda hub, *_: (list_nodes(hub, "", 0)[0], "")
+    )
+    for opened in scripted_site.open_site(tmp_path, monkeypatch, capsysbinary):
+        opened.deploy(builders.workload(ports=(Port(host=8080, container=80),), publish="site"))
+        yield opened
+
+
+def network(site):
+    return site.ledger.newest(SiteNetwork).get("home")
+
+
+def answer(site, *states, detail=""):
+    """Have n1, n2… report these states for the newest setting at the next poll."""
+
+    def report():
+        document = network(site)
+        digest = site.ledger.head(document.stream).digest
+        held = Held(stream=document.stream, version=document.version, digest=digest)
+        for number, state in enumerate(states, 1):
+            site.features = (
+                [encode_status(Status(document.address, state, detail))] if state else []
+            )
+            site.report(f"n{number}", held=(held,))
+
+    site.steps.append(report)
+
+
+def set_first(site):
+    answer(site, "standby", "holding")
+    assert site.run(f"site address home {FIRST}") == 0
+
+
+def test_an_address_is_set_shown_and_removed(site):
+    set_first(site)
+    assert b"8080 shop/web" in site.out
+    assert "warning" not in site.err
+    assert site.run(f"site address home {FIRST} -o json") == 0
+    shown = json.loads(site.out)
+    assert [each["state"] for each in shown.pop("devices")] == ["standby", "holding"]
+    assert shown == {"site": "home", "address": FIRST, "holder": "n2"}
+    assert network(site).version == 1
+    assert site.run("site dns home --on") == 0
+    assert FIRST.encode() in site.out
+
+    assert site.run("site address home --off") == 7
+    answer(site, "", "")
+    assert site.run("site address home --off") == 0
+    assert (network(site).version, network(site).address) == (2, "")
+
+
+@pytest.mark.parametrize(("state", "detail"), [("conflict", MAC), ("no-subnet", "10.0.0.0/24")])
+def test_the_previous_address_is_restored_after_a_refusal(site, state, detail):
+    set_first(site)
+    answer(site, state, state, detail=detail)
+    answer(site, "holding", "standby")
+    assert site.run(f"site address home {SECOND}") == 1
+    assert detail in site.err
+    assert (network(site).version, network(site).address) == (3, FIRST)
+    assert not site.steps
+
+
+def test_bad_input_signs_nothing(site, monkeypatch):
+    for text in ("x", "127.0.0.1", "fd00::1", f"{FIRST}/24", "224.0.0.1", "240.0.1.1"):
+        assert site.run(f"site address home {text}") == 2
+    assert site.run(f"site address home {FIRST} --off") == 2
+    for rest in ("", FIRST, "--off"):
+        assert site.run(f"site address nowhere {rest}") == 3
+    assert site.run("site address home --off") == 0
+
+    site.report("n2", address=FIRST)
+    assert site.run(f"site address home {FIRST}") == 1
+    assert "n2" in site.err
+    for name in ("n1", "n2"):
+        site.report(name, schemas=OLD_RELEASE)
+    assert site.run(f"site address home {FIRST}") == 1
+    assert "edgectl upgrade" in site.err
+
+    info = HubClient.info
+    monkeypatch.setattr(HubClient, "info", lambda hub: replace(info(hub), schema=11))
+    assert site.run(f"site address home {FIRST}") == 1
+    assert "upgrade edge-hub first" in site.err
+    assert network(site) is None
+
+
+def test_an_old_device_is_named_but_not_awaited(site):
+    site.report("n2", schemas=OLD_RELEASE)
+    answer(site, "holding")
+    assert site.run(f"site address home {FIRST}") == 0
+    assert "warning: n2" in site.err
