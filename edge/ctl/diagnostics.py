@@ -10,7 +10,7 @@ from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
-from edge.health import FleetRows, Problem, expiry
+from edge.health import FleetRows, Problem, addresses, expiry
 from edge.health.devices import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
@@ -86,6 +86,9 @@ def _passed_checks(rows: FleetRows, problems: Sequence[Problem]) -> Iterator[Fin
     if versions := Counter(row.version for row in devices if row.version):
         counts = (f"{key} on {pluralise(count, 'device')}" for key, count in versions.most_common())
         yield passed_finding("versions", f"edge-node {join_truncated(counts)}")
+    held = (each for each in addresses.list_addresses(rows) if not addresses.find_problem(each))
+    if holders := addresses.format_holders(held):
+        yield passed_finding("address", holders)
     if rows.upgrade.target and "upgrade" not in failed:
         yield passed_finding("upgrade", f"upgrade {rows.upgrade.target} is {rows.upgrade.phase}")
     if failed.isdisjoint({"replicas", "jobs"}):

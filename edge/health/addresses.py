@@ -143,6 +143,15 @@ def list_addresses(rows: FleetRows) -> Iterator[SiteAddress]:
             yield site_address(site, network.address, rows.devices_by_site[site])
 
 
+def format_holders(statuses: Iterable[SiteAddress]) -> str:
+    """Return one line about the first few addresses, those without a holder first."""
+    ordered = sorted(statuses, key=lambda each: bool(each.holder))
+    return join_truncated(
+        f"{e.site} {e.address} on {' and '.join(e.names_in(State.HOLDING)) or 'no known device'}"
+        for e in ordered
+    )
+
+
 def check_holders(rows: FleetRows) -> Iterator[Problem]:
     return filter(None, map(find_problem, list_addresses(rows)))
 

@@ -43,6 +43,7 @@ ONE_OF_EACH: tuple[Document, ...] = (
     a.voters(N1),
     a.maintenance(),
     a.site_settings(),
+    a.site_network(),
     a.integration(),
     a.control(),
     deploy_keys.key_list(),

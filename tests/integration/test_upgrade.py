@@ -310,6 +310,55 @@ def test_the_way_back(mixed: Mixed):
     mixed.before("deploy", lab.manifest("web", changed(4)), "--yes")
 
 
+@pytest.mark.parametrize("release", [RELEASE_0_3], indirect=True)
+def test_a_floating_address_works_in_a_mixed_fleet(mixed: Mixed):
+    """It survives the old `edgectl`, a restored hub, and downgrades of its holder and the hub."""
+    lab = mixed.lab
+    address = f"{lab.prefix}.10"
+    command = ("site", "address", "lab")
+    backup = lab.folder / "backup"
+
+    def wait_for_states(*states: str) -> None:
+        def are_reported() -> bool:
+            shown = lab.rows_or_none(*command)
+            return bool(shown) and tuple(each["state"] for each in shown["devices"]) == states
+
+        wait(are_reported, f"the devices to be {states}")
+
+    assert "upgrade edge-hub first" in lab.edgectl(*command, address, code=1).stderr
+    mixed.stop_process(HUB_MACHINE_NAME)
+    shutil.copytree(mixed.hub, backup)
+    mixed.upgrade(HUB_MACHINE_NAME)
+    mixed.upgrade("n1")
+    wait(lambda: lab.edgectl(*command, address, code=None).returncode == 0, "n1 to hold it")
+    wait_for_states("holding", "too-old", "too-old")
+    assert "MAC" in lab.edgectl(*command, mixed.fleet.lab.hub.address, code=1).stderr
+    assert lab.rows(*command)["holder"] == "n1"
+    mixed.before("site", "dns", "lab", "--on")
+    mixed.before("deploy", lab.manifest("web", changed(2)), "--yes")
+    mixed.before("doctor")
+    assert address in lab.edgectl("audit").stdout
+    mixed.upgrade("n2")
+    wait_for_states("holding", "standby", "too-old")
+
+    mixed.stop_process(HUB_MACHINE_NAME)
+    shutil.rmtree(mixed.hub)
+    shutil.copytree(backup, mixed.hub)
+    mixed.upgrade(HUB_MACHINE_NAME)
+    wait_for_states("holding", "standby", "too-old")
+
+    mixed.downgrade("n1")
+    wait_for_states("too-old", "holding", "too-old")
+    assert f"{address}/" not in lab.run("n1", "ip address")
+    assert not [each for each in mixed.told("refused") if "network" in str(each)]
+    lab.edgectl(*command, "--off")
+    assert f"{address}/" not in lab.run("n2", "ip address")
+
+    mixed.downgrade(HUB_MACHINE_NAME)
+    mixed.healthy()
+    mixed.before("deploy", lab.manifest("web", changed(3)), "--yes")
+
+
 @pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True)
 def test_the_audit_log_survives_upgrades_and_a_downgrade(mixed: Mixed):
     """The devices stay on the release, and the downgraded hub keeps the upgraded database."""

@@ -6,15 +6,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow
+from edge.ctl.apply.fleet_file import ALL_SITES
 from edge.ctl.fleet.fleet import Fleet, check_hub_supports_documents
 from edge.ctl.output.exits import CommandExit, not_found
 from edge.ctl.waiting import loop
-from edge.ctl.waiting.addresses import AddressChanges
+from edge.ctl.waiting.addresses import AddressChanges, site_progress
 from edge.documents import SiteNetwork
 from edge.errors import ConfigError
 from edge.health import addresses
 from edge.health.rows import group_by_site
 from edge.text_utils import join_truncated
+from edge.trust import authority
 
 
 class AddressChange(Struct, frozen=True):
@@ -34,7 +36,9 @@ def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange
         current = current_network(fleet, site)
         if site not in devices and (address or not current.version):
             raise not_found(f"site {site!r} has no approved device; see `edgectl get nodes`")
-        is_new = address != current.address or current.stream in fleet.snapshot.rejected
+        stream = current.stream
+        is_unverified = stream in fleet.snapshot.rejected or fleet.ledger.is_hidden(stream)
+        is_new = address != current.address or is_unverified
         network = _next_version(fleet, current, address) if is_new else current
         changes.append(AddressChange(network, current.address, is_new))
         if is_new and address:
@@ -43,6 +47,45 @@ def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange
     if problems:
         raise ConfigError(f"cannot set the address of {join_truncated(problems, separator='; ')}")
     return tuple(changes)
+
+
+def plan_folder_changes(fleet: Fleet, listed: Mapping[str, str]) -> Iterator[AddressChange]:
+    """Yield the new settings of ``fleet.toml``, and the earlier ones that are not in effect.
+
+    An unchanged site whose holder may be offline gets a warning, so that it fails no later run.
+    """
+    devices = group_by_site(fleet.snapshot.nodes())
+    wanted = dict(listed)
+    if (default := wanted.pop(ALL_SITES, None)) is not None:
+        scope = fleet.local_operator.scope
+        enrolled = {each.site for each in fleet.snapshot.devices().values()}
+        for site in enrolled & devices.keys():
+            if authority.scope_covers_device(scope, site, {}):
+                wanted.setdefault(site, default)
+    unknown = []
+    for change in plan_changes(fleet, wanted):
+        site = change.network.site
+        rows = devices.get(site, ())
+        state = site_progress(change.network, rows).state
+        is_offline = any(addresses.unavailable_state(row) == "offline" for row in rows)
+        if state == "running" and is_offline and not change.is_new:
+            unknown.append(site)
+        elif change.is_new or state != "done":
+            yield change
+    if unknown:
+        problem = f"cannot confirm the floating address of {join_truncated(unknown)}"
+        fleet.ui.print_message(f"warning: {problem}: devices are offline")
+
+
+def describe_changes(changes: Iterable[AddressChange]) -> Iterator[tuple[str, str, str]]:
+    """Yield an (object, setting, value) row for each group of sites with the same change."""
+    groups: dict[str, list[str]] = {}
+    for change in changes:
+        if change.is_new:
+            text = f"{change.previous_address or 'none'} → {change.network.address or 'none'}"
+            groups.setdefault(text, []).append(change.network.site)
+    for text, sites in groups.items():
+        yield f"site/{join_truncated(sites)}", "address", text
 
 
 def new_documents(changes: Iterable[AddressChange]) -> list[SiteNetwork]:
@@ -101,7 +144,22 @@ def confirm_changes(
             fleet.submit(*restored)
         pending = [e for e in pending if operation.by_site[e.network.site].state == "running"]
         pending += (AddressChange(each, each.address, is_new=False) for each in restored)
-    fleet.snapshot.refresh_rows()
+        fleet.snapshot.refresh_rows()
     if not errors:
         return None
     return CommandExit(errors[0].code, join_truncated(map(str, errors), separator="\n"))
+
+
+def summarise_sites(fleet: Fleet, changes: Iterable[AddressChange]) -> str:
+    """Return the states of a few of the changed sites, those with a warning first."""
+    devices = group_by_site(fleet.snapshot.nodes())
+    lines = []
+    warnings = []
+    for network in (each.network for each in changes):
+        site = network.site
+        status = addresses.site_address(site, network.address, devices.get(site, ()))
+        if problem := addresses.find_problem(status):
+            warnings.append(f"warning: {problem.summary}; {problem.advice}")
+        else:
+            lines.append(f"site {site}: {status.summary}")
+    return join_truncated((*warnings, *lines), separator="\n")

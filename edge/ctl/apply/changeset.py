@@ -12,7 +12,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import rollout_status, trust
-from edge.ctl.apply import fleet_file, voter_changes
+from edge.ctl.apply import address_changes, fleet_file, voter_changes
+from edge.ctl.apply.address_changes import AddressChange
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
@@ -25,6 +26,7 @@ from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import tables
+from edge.ctl.output.exits import CommandExit
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets.sealed import OPERATOR_PREFIX
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
@@ -42,6 +44,8 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     nodes: tuple[Node, ...] = ()
     """The updated settings (`node` documents) of the devices whose labels change."""
     voter_changes: tuple[VoterChange, ...] = ()
+    addresses: tuple[AddressChange, ...] = ()
+    """The floating addresses to change, and the unchanged ones that are not in effect."""
     deletions: tuple[Tombstone, ...] = ()
     unfinished: tuple[str, ...] = ()
     """The unchanged deployments of which an online device still runs an older revision."""
@@ -74,7 +78,8 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     @property
     def count(self) -> int:
         deploys = (*self.changed_deploys, *self.secret_deliveries)
-        return sum(map(len, (deploys, self.nodes, self.voter_changes, self.deletions)))
+        networks = address_changes.new_documents(self.addresses)
+        return sum(map(len, (deploys, self.nodes, self.voter_changes, networks, self.deletions)))
 
 
 def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
@@ -108,11 +113,13 @@ def compute_changes(  # noqa: PLR0913 - four are flags
     ]
     rows, nodes = pipeline.label_devices(fleet, rows, requests, is_yes=is_yes or is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(fleet, rows.voters, rows.nodes, nodes))
+    addresses = tuple(address_changes.plan_folder_changes(fleet, folder.fleet.addresses))
     drafts = []
     for resolved in requests:
         request = replace(
             resolved,
             labels=rows.labels,
+            addresses={each.network.site: each.network.address for each in addresses},
             set=folder.fleet.set,
             is_as_written=is_as_written,
             is_dry=is_dry,
@@ -124,6 +131,7 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         drafts=tuple(drafts),
         nodes=nodes,
         voter_changes=new_voters,
+        addresses=addresses,
         deletions=pruned,
         unfinished=tuple(each.plan.name for each in drafts if is_unfinished(fleet, each, rows)),
     )
@@ -186,18 +194,20 @@ def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
         before = ", ".join(voter_change.before) or "none"
         after = ", ".join(voter_change.after)
         rows.append((f"site/{voter_change.site}", "voters", f"{before} → {after}"))
-    return rows
+    return [*rows, *address_changes.describe_changes(change.addresses)]
 
 
 def format_changes(change: ChangeSet) -> str:
     """Return the changes as a table for the user."""
-    if not (change.count or change.unfinished):
+    if not (change.count or change.unfinished or change.addresses):
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
     rows = fleet_setting_changes(change)
     for draft in change.changed_deploys:
         rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
     rows += [(e.plan.name, "secrets", "send to more devices") for e in change.secret_deliveries]
     rows += [(name, "wait", "the last rollout has not finished") for name in change.unfinished]
+    if sites := join_truncated(each.network.site for each in change.addresses if not each.is_new):
+        rows.append((f"site/{sites}", "wait", "the address setting is not in effect"))
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
 
@@ -211,12 +221,12 @@ def _details(draft: PreparedDeploy) -> str:
     return "; ".join(filter(None, (changed, secrets, *problems)))
 
 
-def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> None:
+def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> CommandExit | None:
     """Sign all changes and submit them to the hub in one request.
 
     Device labels go first, because scheduling uses them. A document that several manifests need is
     submitted once. If a site's quorum members (voters) change in several steps, the later steps are
-    submitted separately.
+    submitted separately. The error of a floating address is returned, because the rest goes on.
     """
     time_limit = DEFAULT_TIMEOUT if timeout is None else timeout
     for draft in change.drafts:
@@ -229,9 +239,17 @@ def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> No
         documents += [*draft.secret_changes.documents, *draft.voters]
         if draft.plan.is_new_version:
             documents.append(draft.deployment)
-    _submit_and_report(fleet, (*documents, *change.deletions))
+    # These go last, so that no rejected document leaves an address changed but unconfirmed.
+    networks = address_changes.new_documents(change.addresses)
+    _submit_and_report(fleet, (*documents, *change.deletions, *networks))
+    error = address_changes.confirm_changes(fleet, change.addresses, timeout)
+    if change.addresses:
+        report = str(error) if error else address_changes.summarise_sites(fleet, change.addresses)
+        for line in report.splitlines():
+            fleet.ui.print_message(line)
     for voter_change in change.voter_changes:
         voter_changes.submit_remaining_steps(fleet, voter_change, time_limit)
+    return error
 
 
 def _submit_and_report(fleet: Fleet, documents: Sequence[Document]) -> None:

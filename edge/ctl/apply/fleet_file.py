@@ -1,4 +1,4 @@
-"""Parses ``fleet.toml``: the target fleet, device labels and each site's quorum members."""
+"""Parses ``fleet.toml``: the target fleet, device labels and each site's voters and address."""
 
 from collections.abc import Callable, Mapping
 from typing import TypeVar
@@ -10,8 +10,10 @@ from edge.ctl.fleet.approval import label_problem
 from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
+from edge.services.floating_address import address_problem
 
 FLEET_FILE_NAME = "fleet.toml"
+ALL_SITES = "*"
 T = TypeVar("T")
 NODES_MAX = 10_000
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
@@ -29,6 +31,8 @@ class FleetFile(Struct, frozen=True, kw_only=True):
     """Device name → the labels that the device must have. Its other labels are kept."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Site → the sorted names of the devices that form its failover quorum (voters)."""
+    addresses: Mapping[str, str] = field(default_factory=dict)
+    """Site or `ALL_SITES` → its floating address, or "" to remove it."""
     images_from: str = ""
     """The relative path of the staging folder, whose image digests `edgectl pin` copies."""
 
@@ -42,21 +46,38 @@ def parse_fleet_file(text: str, *, file: str = FLEET_FILE_NAME) -> FleetFile:
         set=root.read("set", converters.parse_name, ""),
         labels=labels,
         voters=_read_tables(root, "site", _voters),
+        addresses=_read_tables(root, "site", _address),
         images_from=root.read("images_from", scalars.parse_text, ""),
     )
 
 
-def _read_tables(root: TomlTable, key: str, read: Callable[[TomlTable], T]) -> dict[str, T]:
-    """Parse each ``[key.NAME]`` table with ``read``; return the results by name."""
+def _read_tables(root: TomlTable, key: str, read: Callable[[TomlTable], T | None]) -> dict[str, T]:
+    """Parse each ``[key.NAME]`` table with ``read``; return the results, except None, by name."""
     results = {}
     for text, value, at in root.read_entries(key, NODES_MAX):
-        name = convert_or_raise_at(text, converters.parse_name, at)
-        results[name] = read(TomlTable(content=expect_table(value, at), place=at))
+        table = TomlTable(content=expect_table(value, at), place=at)
+        if (key, text) == ("site", ALL_SITES):
+            table.check_keys({"address": "", "voters": "list the voters under each site's name"})
+        else:
+            convert_or_raise_at(text, converters.parse_name, at)
+        if (result := read(table)) is not None:
+            results[text] = result
     return results
 
 
-def _voters(table: TomlTable) -> tuple[str, ...]:
-    table.check_keys({"voters": ""})
+def _address(table: TomlTable) -> str | None:
+    if "address" not in table.content:
+        return None
+    address = table.read("address", scalars.parse_text, "")
+    if address and (why := address_problem(address)):
+        raise table.error("address", f"cannot use {address!r} as a floating address: {why}")
+    return address
+
+
+def _voters(table: TomlTable) -> tuple[str, ...] | None:
+    table.check_keys({"voters": "", "address": ""})
+    if table.content.keys() == {"address"}:
+        return None
     names = table.read_list("voters", converters.parse_name)
     if not 0 < len(names) <= VOTERS_MAX:
         problem = f"cannot have {len(names)} voters: list 1 to {VOTERS_MAX} devices"

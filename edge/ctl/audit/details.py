@@ -17,7 +17,7 @@ def describe_document(document: Document, chain: Sequence[Trust]) -> str:
     return "; ".join(filter(None, parts))
 
 
-def _summarise(document: Document) -> Iterator[str]:
+def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case for each kind
     match document:
         case documents.Deployment():
             images = (each.image for each in document.workloads)
@@ -41,6 +41,8 @@ def _summarise(document: Document) -> Iterator[str]:
             yield f"revoked so far: {join_truncated((*document.devices, *document.vouchers))}"
         case documents.Maintenance():
             yield f"until {tables.format_time(document.until)}"
+        case documents.SiteNetwork():
+            yield f"floating address {document.address or 'off'}"
         case documents.Integration():
             yield "enabled" if document.is_on else "disabled"
 

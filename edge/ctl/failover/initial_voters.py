@@ -12,6 +12,7 @@ from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Voters
 from edge.errors import TrustError
+from edge.model import Workload
 
 
 class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -20,6 +21,7 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
     documents: tuple[Voters, ...]
     voters: tuple[str, ...]
     predictions: tuple[str, ...]
+    movable_lan_workloads: tuple[tuple[Workload, str], ...]
 
 
 def plan_failover(
@@ -45,6 +47,7 @@ def plan_failover(
         documents=tuple(next_voter_list_document(fleet, site, initial[site]) for site in initial),
         voters=tuple(_describe_voters(fleet, site, names[site]) for site in initial),
         predictions=prediction.describe_failover(msgspec.structs.replace(inputs, voters=names)),
+        movable_lan_workloads=tuple(prediction.movable_lan_workloads(inputs)),
     )
 
 

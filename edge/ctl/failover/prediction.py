@@ -16,7 +16,7 @@ from edge.ctl.failover.voters import quorum_size
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
-from edge.placement import Held, NodeView, slot_kinds, volumes
+from edge.placement import Held, NodeView, ports, slot_kinds, volumes
 from edge.text_utils import join_truncated
 
 TWO_DEVICE_SITE_SIZE = 2
@@ -65,6 +65,26 @@ def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     name = inputs.deployment.name
     sites = _sites(inputs)
     return frozenset(s.name for s in sites if strict & _slots_by_workload(s, name).keys())
+
+
+def movable_lan_workloads(inputs: FailoverInput) -> Iterator[tuple[Workload, str]]:
+    """Yield each workload that publishes a port on the LAN, with each site where it fails over."""
+    published = [
+        workload
+        for workload in inputs.deployment.workloads
+        if workload.failover != "none" and not slot_kinds.is_per_device(workload)
+        if any(not ports.is_loopback(port.address) for port in ports.container_ports(workload))
+    ]
+    if not published:
+        return
+    for site in _sites(inputs):
+        slots = _slots_by_workload(site, inputs.deployment.name)
+        simulator = FailureSimulator(site)
+        for workload in (each for each in published if each.name in slots):
+            first = slots[workload.name][0]
+            takeovers = simulator.takeovers(site.running[first].node)
+            if any(each.slot == first and each.standby for each in takeovers):
+                yield workload, site.name
 
 
 def min_devices_for_failover(site_size: int) -> int:

@@ -110,7 +110,7 @@ def _describe_settings(document: SettingsDocument) -> str:
             values.append(f"{name} {'on' if value else 'off'}")
         elif value != "" and name not in {"fleet", "site", "version", "issued_at"}:
             values.append(f"{name} {value}")
-    return f"settings of {document.stream.replace('/', ' ')}: {', '.join(values)}"
+    return f"settings of {document.stream.replace('/', ' ')}: {', '.join(values) or 'defaults'}"
 
 
 def _settings(document: Voucher | Node) -> str:

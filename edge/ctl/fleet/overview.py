@@ -11,6 +11,7 @@ from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment
 from edge.health import FleetRows, Kind, Problem
+from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.text_utils import pluralise
@@ -53,6 +54,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     rollouts: tuple[Item, ...]
     alerts: tuple[Item, ...]
     silenced_sites: tuple[str, ...]
+    addresses: tuple[SiteAddress, ...]
 
 
 def summarise(rows: FleetRows, alerts: Sequence[AlertRow]) -> Overview:
@@ -96,11 +98,12 @@ def summarise(rows: FleetRows, alerts: Sequence[AlertRow]) -> Overview:
         rollouts=_sort(filter(None, rollouts)),
         alerts=tuple(map(_alert, sorted(alerts, key=lambda e: (e.is_resolving, -e.began_at)))),
         silenced_sites=tuple(sorted(rows.ledger.quiet(rows.trusted_now))),
+        addresses=tuple(list_addresses(rows)),
     )
 
 
 def format_overview(overview: Overview, columns: int) -> str:
-    """Format a fleet's status in at most 22 lines; all but the counts are cut at ``columns``."""
+    """Format a fleet's status in at most 23 lines; all but the counts are cut at ``columns``."""
     lines = [f"Fleet {overview.fleet}: {'OK' if overview.ok else 'needs attention'}"]
     if overview.stale:
         lines[0] += "; device and replica states are stale"
@@ -119,6 +122,8 @@ def format_overview(overview: Overview, columns: int) -> str:
         summary = ", ".join(f"{count} {state}" for state, count in counts.items())
         lines.append(f"{title + ':':13}{summary or 'none'}")
         lines += (_shorten(line, columns) for line in _list_items(listed, command, limit))
+    if holders := format_holders(overview.addresses):
+        lines.append(_shorten(f"{'Addresses:':13}{holders}", columns))
     if sites := overview.silenced_sites:
         silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"
         lines.append(_shorten(silenced, columns))

@@ -1,6 +1,6 @@
 """When a change of floating addresses has taken effect, and when the devices have refused it."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from edge.api.nodes import NodeRow
 from edge.ctl.output.exits import ExitCode
@@ -12,8 +12,6 @@ from edge.services.floating_address import State, reported_status
 from edge.text_utils import join_truncated
 
 TIMEOUT = 30.0  # seconds; connected devices need about two
-STARTUP_GRACE = 5.0
-"""Seconds in which a device may still become a candidate, for example by opening its tunnels."""
 
 
 class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
@@ -22,11 +20,10 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
     networks: Sequence[SiteNetwork]
     by_site: Mapping[str, Progress] = {}
 
-    def progress(self, rows: tuple[NodeRow, ...], elapsed: float, /) -> Progress:
+    def progress(self, rows: tuple[NodeRow, ...], _elapsed: float, /) -> Progress:
         devices = group_by_site(rows)
         self.by_site = {
-            each.site: site_progress(each, devices.get(each.site, ()), elapsed)
-            for each in self.networks
+            each.site: site_progress(each, devices.get(each.site, ())) for each in self.networks
         }
         lines = [line for each in self.by_site.values() for line in each.lines]
         if not lines or any(each.exit_code for each in self.by_site.values()):
@@ -46,7 +43,7 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
         return TIMEOUT
 
 
-def site_progress(network: SiteNetwork, devices: Sequence[NodeRow], elapsed: float) -> Progress:
+def site_progress(network: SiteNetwork, devices: Sequence[NodeRow]) -> Progress:
     """Return how far a site's devices have applied a version of its settings."""
     prefix = f"site {network.site}: "
     online = [row for row in devices if not addresses.unavailable_state(row)]
@@ -57,11 +54,12 @@ def site_progress(network: SiteNetwork, devices: Sequence[NodeRow], elapsed: flo
     status = addresses.site_address(network.site, network.address, devices)
     behind = {name for name, version in versions.items() if version < network.version}
     problem = addresses.find_problem(status)
-    if problem and _is_refused(status, behind, elapsed):
+    if problem and _is_refused(status, behind):
         summary = f"{problem.summary}; {problem.advice}"
         return Progress("failed", summary, exit_code=ExitCode.FAILURE)
     awaited = {*behind, *status.names_in("unconfirmed", State.STARTING)}
-    if not online and any(addresses.unavailable_state(row) != "too-old" for row in devices):
+    is_capable = any(addresses.unavailable_state(row) != "too-old" for row in devices)
+    if network.version and is_capable and not online:
         obstacle = "no device that could hold it is connected"
     elif old := [row.name for row in devices if _may_hold_other_address(row, network.address)]:
         obstacle = f"{join_truncated(old)} may still hold the previous address"
@@ -74,7 +72,7 @@ def site_progress(network: SiteNetwork, devices: Sequence[NodeRow], elapsed: flo
     return Progress("running", lines=[prefix + obstacle])
 
 
-def _is_refused(status: addresses.SiteAddress, behind: set[str], elapsed: float) -> bool:
+def _is_refused(status: addresses.SiteAddress, behind: set[str]) -> bool:
     """The devices that are ``behind`` may still report on an earlier attempt with this address."""
     if any(each.name not in behind for each in status.conflicts):
         return True
@@ -83,9 +81,8 @@ def _is_refused(status: addresses.SiteAddress, behind: set[str], elapsed: float)
     if set(status.names_in(State.RESERVED)) - behind:
         return True
     states = {each.state for each in status.devices} - {"too-old", "offline", "down"}
-    if behind or not states or states & {"unconfirmed", *addresses.CANDIDATE_STATES}:
-        return False
-    return states == {State.NO_SUBNET} or elapsed >= STARTUP_GRACE
+    has_prospect = behind or states & {"unconfirmed", *addresses.CANDIDATE_STATES}
+    return bool(states) and not has_prospect
 
 
 def _may_hold_other_address(row: NodeRow, address: str) -> bool:
@@ -94,3 +91,17 @@ def _may_hold_other_address(row: NodeRow, address: str) -> bool:
         return False
     state = addresses.unavailable_state(row)
     return not state or (state == "offline" and status.state == State.HOLDING)
+
+
+def pending_handovers(nodes: Sequence[NodeRow], drained: Collection[str]) -> list[str]:
+    """Return a line for each drained holder whose address a neighbour has yet to take over."""
+    lines = []
+    for holder in (row for row in nodes if row.name in drained):
+        own = reported_status(holder.features)
+        if own is None or own.state != State.HOLDING or addresses.unavailable_state(holder):
+            continue
+        others = (e for e in group_by_site(nodes).get(holder.site, ()) if e.scheduling != "drained")
+        status = addresses.site_address(holder.site, own.address, others)
+        if status.names_in(*addresses.CANDIDATE_STATES):
+            lines.append(f"{holder.name} is handing over the floating address {own.address}")
+    return lines

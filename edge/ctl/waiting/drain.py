@@ -7,6 +7,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import drain_status
+from edge.ctl.waiting.addresses import pending_handovers
 from edge.ctl.waiting.moves import VOLUME_REPORT_TIMEOUT, FleetRows, MoveTracker, format_problems
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.names import deployment_of
@@ -36,11 +37,14 @@ class Drain(Operation[FleetRows], kw_only=True):
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         if self._moved_at is None:
             moves = self.tracker.follow(rows, elapsed)
-            if why := self._superseded_reason(rows.nodes, is_finished=moves.is_finished):
+            handovers = pending_handovers(rows.nodes, self.tracker.requests)
+            is_finished = moves.is_finished and not handovers
+            if why := self._superseded_reason(rows.nodes, is_finished=is_finished):
                 problem = f"cannot finish {self.subject}: {why}"
                 return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
-            if not moves.is_finished:
-                return Progress("running", lines=moves.lines, is_active=moves.is_active)
+            if not is_finished:
+                lines = (*moves.lines, *handovers)
+                return Progress("running", lines=lines, is_active=moves.is_active)
             self._moved_at = elapsed
             self._staying = moves.problems
         left = [] if self.leaves_data else self._review_volumes(rows)

@@ -14,6 +14,7 @@ from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
 from edge.health import Problem
+from edge.health.addresses import SiteAddress, list_addresses
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -64,6 +65,8 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """Replica ID → that replica's summary."""
     problems: tuple[Problem, ...] = ()
     """The problems that need attention."""
+    addresses: Mapping[str, SiteAddress] = field(default_factory=dict)
+    """Site → the state of its floating address."""
     deployments: tuple[DeploymentSummary, ...] = ()
     jobs: tuple[JobSummary, ...] = ()
     failures: Sequence[DeviceFailure] = ()
@@ -99,6 +102,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         devices=_with_last_contact(summaries, failed, extras.metrics, now),
         replicas=slots,
         problems=problems,
+        addresses={each.site: each for each in list_addresses(rows)},
         deployments=deployments.summarise_deployments(view, slots.values()),
         jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
         failures=failed,

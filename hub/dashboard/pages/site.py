@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge.health.addresses import SiteAddress
 from edge.names import NodeName, Slot
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
@@ -39,6 +40,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
     name: str
     title: str
     text: str
+    address: SiteAddress | None
     tab: str
     attention: Sequence[AttentionItem]
     """Alerts and maintenance notices for the site."""
@@ -67,6 +69,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
         name=name,
         title=_title(name, devices),
         text=_text(devices),
+        address=snapshot.addresses.get(name),
         tab="healthy" if worst == "ok" else f"{count} {worst}",
         attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
         mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),

@@ -40,6 +40,8 @@ SYMPTOM_KINDS = OUTAGE_KINDS | {Kind.SITE_UNREACHABLE, Kind.REPLICA_UNREACHABLE}
 """Problems that follow from those of single devices or replicas, which are listed instead."""
 BADGE_BY_KIND: dict[Kind, Badge] = {
     Kind.NO_MATCHING_DEVICE: "down",
+    Kind.ADDRESS_DOWN: "down",
+    Kind.ADDRESS_CONFLICT: "down",
     Kind.AWAITING_PROMOTION: "new",
     Kind.ROLLOUT_STOPPED: "inactive",
     Kind.DEPLOYMENT_STOPPING: "busy",
@@ -260,8 +262,9 @@ def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionIt
 def site_notices(
     snapshot: DashboardSnapshot, site: str, devices: Collection[str]
 ) -> Sequence[AttentionItem]:
-    """Return a site's maintenance notice, and the faults and alerts of these devices."""
-    own = (e for e in snapshot.problems if e.subject.node in devices and not e.subject.slot)
+    """Return a site's maintenance and address notices, and these devices' faults and alerts."""
+    own = [e for e in snapshot.problems if e.subject.node in devices and not e.subject.slot]
+    own += (e for e in snapshot.problems if e.kind.check == "address" and e.subject.site == site)
     items = list(_group((each for each in own if each.kind not in STATE_KINDS), snapshot))
     alerts = (_alert_item(each, snapshot) for each in _other_alerts(snapshot))
     items += (each for each in alerts if not each.devices.isdisjoint(devices))

@@ -20,6 +20,7 @@ ONE_OF_EACH = (
     a.deployment(),
     a.maintenance(),
     a.site_settings(),
+    a.site_network(),
     a.voters(N1),
     a.node(N1),
     a.member(N1),

@@ -8,22 +8,28 @@ import pytest
 from edge import conditions, health
 from edge.api.alerts import AlertKind
 from edge.api.nodes import ReplicaRow
+from edge.ctl import diagnostics
 from edge.ctl.fleet import overview
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.health import Kind
 from edge.model import MIB, DeviceProblem, Run
 from edge.model.jobs import JobStatus
+from edge.services.floating_address import Status, encode_status
 from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
 from hub.dashboard.model import snapshot
+from hub.dashboard.pages import site as site_page
+from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts import attention, headline
 from tests.edge.health.test_deployments import NIGHTLY, fleet
 from tests.edge.health.test_volumes import ReplicatingFleet, primary
 from tests.support import builders, rollout_hub
 from tests.support.builders import DAY, NOW, signed
+from tests.support.fleets import received_report
 from tests.support.health import (
+    LOCAL,
     N1,
     N2,
     api_rows,
@@ -93,6 +99,16 @@ def without_broker():
     return state
 
 
+def floating(*states, detail=""):
+    network = builders.site_network()
+    state = hub(signed(network))
+    for device, role in zip((N1, N2), states, strict=True):
+        feature = encode_status(Status(network.address, role, detail))
+        capabilities = schemas.encode_capabilities(schemas.newest_schema(), "", [feature])
+        state.reports[device.id] = received_report(device, schemas=capabilities)
+    return state
+
+
 STATES = {
     "healthy": (lambda: fleet({}), "", ""),
     "no broker": (without_broker, "error", "broker-unreachable"),
@@ -129,6 +145,26 @@ STATES = {
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
     "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),
     "no copy": (lambda: ReplicatingFleet(primary(copies=())).state, "error", "replication-lag"),
+    "address held": (lambda: floating("holding", "standby"), "", ""),
+    "address without a standby": (lambda: floating("holding", "no-subnet"), "notice", ""),
+    "address without a candidate": (
+        lambda: floating("failed", "no-subnet"),
+        "error",
+        "address-down",
+    ),
+    "address on old devices": (
+        lambda: hub(signed(builders.site_network())),
+        "error",
+        "address-down",
+    ),
+    "address in use": (lambda: floating("conflict", "standby"), "error", "address-conflict"),
+    "address taken later": (
+        lambda: floating("holding", "standby", detail="02:00:00:00:00:99"),
+        "error",
+        "address-conflict",
+    ),
+    "address held twice": (lambda: floating("holding", "holding"), "warning", "address-conflict"),
+    "holder offline": (lambda: offline(floating("holding", "standby"), N1), "warning", ""),
     "operator removed": (removed_operator, "error", "certificate-ending"),
 }
 """Name → a hub's state, its worst severity, and the alerts that it raises if it lasts."""
@@ -166,6 +202,15 @@ def test_all_views_agree(build, severity, kinds):
     assert sorted(each.kind for each in alerts) == kinds.split()
     assert doctor_findings(rows, *alerts) == findings
     assert bool(dashboard(state, alerts)) != overview.summarise(rows, alerts).ok
+
+
+def test_the_views_name_the_holder_of_a_floating_address():
+    state = floating("standby", "holding")
+    rows = api_rows(state)
+    assert "192.168.1.250 on n2" in overview.format_overview(overview.summarise(rows, ()), 80)
+    assert any("192.168.1.250 on n2" in e.text for e in diagnostics.run_checks(rows, (), LOCAL))
+    taken = snapshot.take_snapshot(state, snapshot.DashboardExtras(), NOW)
+    assert site_page.build_page(taken, "home", PageFilters()).address.holder == "n2"
 
 
 def test_the_headline_is_not_healthy_without_the_broker():

@@ -169,3 +169,13 @@ def test_normalise_path_is_idempotent_and_stays_below_the_root(path):
     assert host_access.normalise_path(name) == name
     assert name.startswith("/")
     assert ".." not in name.split("/")
+
+
+def test_a_floating_address_needs_the_site_and_host_access():
+    network = a.site_network(scope="bobs")
+    assert reason(network, fleet(), HOST) == "accepted"
+    assert reason(network, fleet(), BOB) == "out-of-scope"
+    assert reason(a.site_network(scope="bobs", address=""), fleet(), BOB) == "out-of-scope"
+    assert reason(a.site_network(scope="bobs", site="far"), fleet(), HOST) == "out-of-scope"
+    assert reason(a.site_network(), fleet(), a.HUB) == "not-authorised"
+    assert reason(a.site_network(address="127.0.0.1"), fleet()) == "malformed"

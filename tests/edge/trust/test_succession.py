@@ -19,7 +19,11 @@ def test_every_countersigned_kind_is_fetched_and_found():
     deletion = a.tombstone("promo")
     signed = (a.node(N1), a.voters(N1), a.site_settings(), a.maintenance(), a.deployment())
     ledger = a.ledger_of(
-        (*a.enrolled(N1), *map(a.signed, (*signed, a.control(), deletion)), REMOVAL)
+        (
+            *a.enrolled(N1),
+            *map(a.signed, (*signed, a.site_network(), a.control(), deletion)),
+            REMOVAL,
+        )
     )
     (lapsed,) = succession.lapsed_documents(ledger, a.NOW, [deletion]).values()
     expected = {e for e in operator_rules.RULES if issubclass(e, succession.CountersignedDocument)}

@@ -11,7 +11,7 @@ import pytest
 from edge import documents, envelope, topics
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.bundles import reports
-from edge.documents import Assignment, Control, Document, Scope, Session, schemas
+from edge.documents import Assignment, Control, Document, Scope, Session, SiteNetwork, schemas
 from edge.model import Failure
 from edge.mqtt.events import MqttMessage
 from edge.names import FleetName, NodeName
@@ -390,3 +390,24 @@ async def test_failed_revision_is_not_also_listed_as_healthy(fleet: Fleet):
     failure = Failure(slot=slot(N1), deployment="web", version=1, reason="crashed")
     result = await fleet.import_report(fleet.signed_report(N1, 1, failures=(failure,)))
     assert ["crashed" in each for each in result.summary] == [True]
+
+
+async def test_a_floating_address_goes_only_to_devices_that_can_read_it(fleet: Fleet) -> None:
+    def is_published(device: Device) -> bool:
+        retained = fleet.broker.held(topics.plan(FleetName(FLEET), NodeName(device.name)))
+        return any(isinstance(each, SiteNetwork) for each in retained)
+
+    fleet.connect(N1, 1)
+    fleet.connect(N2, 1, schemas=schemas.encode_capabilities(11, features=["packs"]))
+    await fleet.submit(builders.site_network())
+    await fleet.settle()
+    assert (is_published(N1), is_published(N2)) == (True, False)
+
+    fleet.disconnect()
+    export = await fleet.export()
+    assert apply(export, N1).newest(SiteNetwork)
+    assert not apply(export, N2).newest(SiteNetwork)
+
+    fleet.connect(N2, 1)
+    await fleet.settle()
+    assert is_published(N2)

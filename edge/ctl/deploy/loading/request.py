@@ -89,6 +89,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Device name → the labels that the same command adds."""
     voters: Mapping[str, tuple[str, ...]] = {}
     """Site → the names of the voters that the same command sets."""
+    addresses: Mapping[str, str] = {}
+    """Site → the floating address that the same command sets."""
     arriving: tuple[ReplicaRow, ...] = ()
     """Unassigned rows for the replicas that move, so that their new device gets their secrets."""
 

@@ -5,13 +5,19 @@ from msgspec.structs import replace
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
-from edge.ctl.deploy.previews import data_warnings, impact, network_policy, replication_plan
+from edge.ctl.deploy.previews import (
+    data_warnings,
+    impact,
+    lan_clients,
+    network_policy,
+    replication_plan,
+)
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteNetwork
 
 
 def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:
@@ -38,6 +44,13 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     )
     plan = replication_plan.add_replication(plan, data_input, approved)
     plan = add_missing_labels(plan, deployment, planned.scheduling.nodes)
+    if movable := planned.failover.movable_lan_workloads:
+        networks = fleet.snapshot.documents("network/").newest(SiteNetwork)
+        addresses = {site: each.address for site, each in networks.items()}
+        addresses.update(request.addresses)
+        plan = lan_clients.add_client_advice(
+            plan, movable, addresses, is_compose=request.is_compose
+        )
     return PreparedDeploy(
         deployment=deployment,
         before=before,

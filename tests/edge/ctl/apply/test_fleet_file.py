@@ -29,6 +29,9 @@ labels = { table = "12" }
         ("[site.a]\nvoters = []", "list 1 to 15"),
         ("[site.a]\nvoters = ['n1', 'n1']", "twice"),
         ("[site.a]\nvoter = ['n1']", "did you mean voters?"),
+        ("[site.a]\naddress = '10.0.0.9/24'", "prefix length"),
+        ("[site.a]\naddress = false", "site.a.address"),
+        ("[site.'*']\nvoters = ['n1']", "each site's name"),
         ("[node]\nn1 = 3", "write a table"),
     ],
 )

@@ -47,7 +47,7 @@ def test_entries_of_a_removed_operator_come_from_the_signed_bytes():
 def test_lists_every_kind_that_people_sign():
     builders = (a.tombstone, a.control, a.voucher, a.revocation, a.integration, a.upgrade)
     signed = [*(build() for build in builders), a.maintenance(), a.site_settings()]
-    signed += [a.node(N1), a.voters(N1), CHAIN[1]]
+    signed += [a.node(N1), a.voters(N1), a.site_network(), CHAIN[1]]
     log = verify(*map(a.signed, signed))
     assert [(e.type, e.subject) for e in log] == [("verified", e.stream) for e in signed]
     assert log[-1].signers[0].role == "root"

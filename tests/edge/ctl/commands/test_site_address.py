@@ -1,10 +1,12 @@
 """Floating addresses against a real hub in this process, whose devices only send reports."""
 
 import json
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
+from edge.ctl.apply import folder
 from edge.ctl.hub.api import HubClient
 from edge.documents import SiteNetwork, schemas
 from edge.model import Held, Port
@@ -112,3 +114,62 @@ def test_an_old_device_is_named_but_not_awaited(site):
     answer(site, "holding")
     assert site.run(f"site address home {FIRST}") == 0
     assert "warning: n2" in site.err
+
+
+def test_a_drain_waits_for_the_handover(site):
+    set_first(site)
+    assert site.run("node drain n2 --timeout 10s") == 7
+    answer(site, "holding", "standby")
+    assert site.run("node drain n2") == 0
+
+
+@pytest.fixture
+def fleet_file(site, monkeypatch):
+    """Return the ``fleet.toml`` of a folder that has no manifest, and so needs no registry."""
+    file = Path("fleet.toml")
+
+    def read(path, _options):
+        settings = folder.fleet_file.parse_fleet_file(file.read_text())
+        return folder.ManifestFolder(manifests=(), fleet=settings, path=str(path))
+
+    monkeypatch.setattr(folder, "read_unpinned_folder", read)
+    return file
+
+
+def test_apply_sets_awaits_and_removes_an_address(site, fleet_file):
+    fleet_file.write_text(f'site."*".address = "{FIRST}"')
+    assert site.run("diff . --exit-code") == 2
+    assert FIRST.encode() in site.out
+    assert network(site) is None
+    assert site.run("apply .") == 7
+    assert site.run("apply .") == 7
+    answer(site, "holding", "standby")
+    assert site.run("apply .") == 0
+    fleet_file.write_text("")
+    assert site.run("apply . --exit-code") == 0
+    assert network(site).version == 1
+
+    fleet_file.write_text(f'site."*".address = "{FIRST}"\nsite.home.address = ""')
+    answer(site, "", "")
+    assert site.run("apply . --exit-code") == 2
+    assert not network(site).address
+
+
+def test_apply_restores_a_refused_site_while_others_are_offline(site, fleet_file):
+    for number in range(20):
+        name = f"store-{number}"
+        device = builders.Device(name)
+        voucher = builders.voucher(name, site=name)
+        assert not site.hub.submit(voucher)
+        assert not site.hub.submit(builders.member(device, voucher=name))
+    fleet_file.write_text(f'site."*".address = "{FIRST}"')
+    answer(site, "conflict", "conflict", detail=MAC)
+    answer(site, "", "")
+    assert site.run("apply .") == 1
+    assert len(site.err.splitlines()) < 10
+    assert not network(site).address
+    assert site.ledger.newest(SiteNetwork)["store-19"].address == FIRST
+
+    answer(site, "holding", "standby")
+    assert site.run("apply .") == 0
+    assert "store-0" in site.err

@@ -1,0 +1,41 @@
+"""Finds the workloads that can fail over, but whose clients on the LAN cannot follow."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.model import Workload
+from edge.placement.ports import WILDCARD_ADDRESSES
+from edge.text_utils import join_truncated
+
+
+def add_client_advice(
+    plan: DeployPlan,
+    movable: Sequence[tuple[Workload, str]],
+    addresses: Mapping[str, str],
+    *,
+    is_compose: bool,
+) -> DeployPlan:
+    """Add one line, given each workload and site that has failover, and the sites' addresses.
+
+    It is a warning only where a site has a floating address, because clients then rely on it.
+    """
+    local = [(workload, site) for workload, site in movable if workload.publish != "site"]
+    sites = sorted({site for _, site in movable if not addresses.get(site)})
+    steps = []
+    if local:
+        setting = "x-edge: { publish: site }" if is_compose else 'publish = "site"'
+        steps.append(f"write {setting} for {join_truncated(sorted({w.name for w, _ in local}))}")
+        if any(port.address not in WILDCARD_ADDRESSES for w, _ in local for port in w.ports):
+            steps.append("remove the IP addresses from the ports")
+    if len(sites) == 1:
+        steps.append(f"run `edgectl site address {sites[0]} ADDRESS`")
+    elif sites:
+        steps.append(f"run `edgectl site address SITE ADDRESS` for {join_truncated(sites)}")
+    if not steps:
+        return plan
+    text = f"clients on the LAN cannot follow a failover: {', and '.join(steps)}"
+    if any(addresses.get(site) for _, site in local):
+        return replace(plan, warnings=(*plan.warnings, text))
+    return replace(plan, call_notes=(*plan.call_notes, text))

@@ -1,0 +1,52 @@
+"""The plan's advice for workloads whose clients cannot follow a failover."""
+
+import pytest
+
+from edge.ctl.deploy.previews import lan_clients
+from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.failover import prediction
+from edge.model import Port
+from tests.edge.ctl.failover.test_prediction import failover_input, node
+from tests.support import builders
+
+PLAN = DeployPlan(name="web", version=1, is_new_version=True, changes=())
+PORTS = (Port(host=8080, container=80),)
+HOME = {"home": "192.168.1.250"}
+
+
+def advise(publish, addresses, sites=("home",), *, is_compose=False):
+    workload = builders.workload(ports=PORTS, publish=publish)
+    movable = [(workload, site) for site in sites]
+    return lan_clients.add_client_advice(PLAN, movable, addresses, is_compose=is_compose)
+
+
+def test_only_the_missing_steps_are_named():
+    assert advise("site", HOME) == PLAN
+    assert 'publish = "site"' in advise("node", HOME).warnings[0]
+    assert "x-edge" in advise("node", HOME, is_compose=True).warnings[0]
+    (note,) = advise("site", {"home": ""}).call_notes
+    assert "site address home" in note
+    assert "publish" not in note
+
+
+def test_many_sites_share_one_short_note():
+    plan = advise("node", {}, [f"store-{number}" for number in range(500)])
+    (note,) = plan.call_notes
+    assert len(note) < 200
+    assert not plan.warnings
+
+
+@pytest.mark.parametrize(
+    ("neighbour", "changes", "count"),
+    [
+        ("n2", {}, 1),
+        (node("n2", "far"), {}, 0),
+        ("n2", {"require": {"disk": "ssd"}}, 0),
+        ("n2", {"failover": "none"}, 0),
+        ("n2", {"ports": ()}, 0),
+        ("n2", {"ports": (Port(host=80, container=80, address="127.0.0.1"),)}, 0),
+    ],
+)
+def test_a_workload_needs_a_standby_and_a_port_on_the_lan(neighbour, changes, count):
+    inputs = failover_input("n1", neighbour, **{"failover": "available", "ports": PORTS, **changes})
+    assert len(list(prediction.movable_lan_workloads(inputs))) == count
