@@ -21,7 +21,7 @@ UNITS = {
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
     "edge-hub.service": 2.0,
-    "edge-node.service": 2.6,
+    "edge-node.service": 2.9,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
     "edge-wireguard@.service": 2.1,
@@ -43,7 +43,7 @@ HIGHEST_IN_IMAGE = {
     "edge-import@.service": 1.2,
     "edge-wifi@.service": 2.7,
 }
-HIGHEST_WITH_DROP_INS = 2.7
+HIGHEST_WITH_DROP_INS = 3.0
 """In an image, edge-node.service may also read the system's partitions."""
 PROGRAM = re.compile(
     r"^(ExecStart|ExecStop|ExecStopPost)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE

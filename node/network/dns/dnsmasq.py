@@ -17,6 +17,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import zlib
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -36,6 +37,8 @@ DNSMASQ_COMMON_ARGS = (
     *("--pid-file=", "--log-facility=-", "--conf-file=/dev/null", "--no-hosts"),
     "--dns-loop-detect",  # the device's DNS server may be a container that queries us
 )
+LAUNCHER = (sys.executable, "-IS", str(Path(__file__).with_name("launcher.py")))
+"""Runs as a script without site-packages, which starts faster than a module."""
 CONTAINER_DNS_PORTS = range(61_100, 65_000)
 """Above the kernel's ephemeral ports, so that no client socket takes one during a restart."""
 PORT_ATTEMPTS = 100
@@ -191,8 +194,7 @@ def _is_server(folder: Path) -> bool:
 async def _start(program: str, args: DnsmasqArgs, port: int) -> _Server:
     """Start a server and wait until it listens; raise `OSError` if it does not."""
     child = subprocess.Popen(  # noqa: ASYNC220 - asyncio would kill it when the daemon exits
-        (site_dns.PROCESS_NAME, f"--port={port}", *DNSMASQ_COMMON_ARGS, *args),
-        executable=program,
+        (*LAUNCHER, program, site_dns.PROCESS_NAME, f"--port={port}", *DNSMASQ_COMMON_ARGS, *args),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
