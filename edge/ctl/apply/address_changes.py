@@ -36,9 +36,8 @@ def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange
         current = current_network(fleet, site)
         if site not in devices and (address or not current.version):
             raise not_found(f"site {site!r} has no approved device; see `edgectl get nodes`")
-        stream = current.stream
-        is_unverified = stream in fleet.snapshot.rejected or fleet.ledger.is_hidden(stream)
-        is_new = address != current.address or is_unverified
+        is_lost = not current.version and current.stream in fleet.ledger.heads  # a restored hub
+        is_new = address != current.address or is_lost or current.stream in fleet.snapshot.rejected
         network = _next_version(fleet, current, address) if is_new else current
         changes.append(AddressChange(network, current.address, is_new))
         if is_new and address:

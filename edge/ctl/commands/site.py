@@ -16,6 +16,7 @@ from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.waiting import loop
+from edge.ctl.waiting.addresses import site_progress
 from edge.ctl.waiting.loop import Poller
 from edge.ctl.waiting.operation import BestEffort
 from edge.documents import SiteSettings, Voters
@@ -101,6 +102,8 @@ def _print_address(opts: GlobalOptions, fleet: Fleet, site_name: str) -> None:
     if problem := addresses.find_problem(status):
         summary = problem.summary.removeprefix(f"{text}; ")
         terminal.print_message(f"warning: {summary}; {problem.advice}")
+    elif obstacles := site_progress(network, devices).lines:
+        terminal.print_message(f"warning: the setting is not confirmed: {obstacles[0]}")
 
 
 def _format_site_ports(fleet: Fleet, site_name: str) -> str:

@@ -25,7 +25,11 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
         self.by_site = {
             each.site: site_progress(each, devices.get(each.site, ())) for each in self.networks
         }
-        lines = [line for each in self.by_site.values() for line in each.lines]
+        sites_by_obstacle: dict[str, list[str]] = {}
+        for site, progress in self.by_site.items():
+            for obstacle in progress.lines:
+                sites_by_obstacle.setdefault(obstacle, []).append(site)
+        lines = [f"site {join_truncated(sites)}: {why}" for why, sites in sites_by_obstacle.items()]
         if not lines or any(each.exit_code for each in self.by_site.values()):
             return Progress("done")
         return Progress("running", lines=lines, recheck_in=1.0)
@@ -45,11 +49,10 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
 
 def site_progress(network: SiteNetwork, devices: Sequence[NodeRow]) -> Progress:
     """Return how far a site's devices have applied a version of its settings."""
-    prefix = f"site {network.site}: "
     online = [row for row in devices if not addresses.unavailable_state(row)]
     versions = {row.name: row.held.get(network.stream, 0) for row in online}
     if any(version > network.version for version in versions.values()):
-        summary = f"{prefix}its devices have a newer address setting"
+        summary = f"site {network.site}: its devices have a newer address setting"
         return Progress("superseded", summary, exit_code=ExitCode.OVERTAKEN)
     status = addresses.site_address(network.site, network.address, devices)
     behind = {name for name, version in versions.items() if version < network.version}
@@ -69,7 +72,7 @@ def site_progress(network: SiteNetwork, devices: Sequence[NodeRow]) -> Progress:
         obstacle = status.summary
     else:
         return Progress("done")
-    return Progress("running", lines=[prefix + obstacle])
+    return Progress("running", lines=[obstacle])
 
 
 def _is_refused(status: addresses.SiteAddress, behind: set[str]) -> bool:

@@ -20,8 +20,7 @@ from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
 from hub.dashboard.model import snapshot
-from hub.dashboard.pages import site as site_page
-from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.pages import router
 from hub.dashboard.parts import attention, headline
 from tests.edge.health.test_deployments import NIGHTLY, fleet
 from tests.edge.health.test_volumes import ReplicatingFleet, primary
@@ -210,7 +209,7 @@ def test_the_views_name_the_holder_of_a_floating_address():
     assert "192.168.1.250 on n2" in overview.format_overview(overview.summarise(rows, ()), 80)
     assert any("192.168.1.250 on n2" in e.text for e in diagnostics.run_checks(rows, (), LOCAL))
     taken = snapshot.take_snapshot(state, snapshot.DashboardExtras(), NOW)
-    assert site_page.build_page(taken, "home", PageFilters()).address.holder == "n2"
+    assert "192.168.1.250 is on n2" in str(router.render_page("/sites/home", "", taken, NOW))
 
 
 def test_the_headline_is_not_healthy_without_the_broker():

@@ -29,6 +29,7 @@ def site(tmp_path, monkeypatch, capsysbinary):
     )
     for opened in scripted_site.open_site(tmp_path, monkeypatch, capsysbinary):
         opened.deploy(builders.workload(ports=(Port(host=8080, container=80),), publish="site"))
+        assert not opened.hub.submit(builders.revocation(devices=(scripted_site.DEVICES["n3"].id,)))
         yield opened
 
 
@@ -70,6 +71,8 @@ def test_an_address_is_set_shown_and_removed(site):
     assert FIRST.encode() in site.out
 
     assert site.run("site address home --off") == 7
+    assert site.run("site address home") == 0
+    assert "n2" in site.err
     answer(site, "", "")
     assert site.run("site address home --off") == 0
     assert (network(site).version, network(site).address) == (2, "")
@@ -116,11 +119,19 @@ def test_an_old_device_is_named_but_not_awaited(site):
     assert "warning: n2" in site.err
 
 
+def test_off_is_signed_even_if_the_hub_has_lost_the_setting(site, monkeypatch):
+    set_first(site)
+    monkeypatch.setattr(HubClient, "list_signed_documents", lambda *_: ())
+    answer(site, "", "")
+    assert site.run("site address home --off") == 0
+    assert not network(site).address
+
+
 def test_a_drain_waits_for_the_handover(site):
     set_first(site)
-    assert site.run("node drain n2 --timeout 10s") == 7
+    assert site.run("node drain n2 --wait --timeout 10s") == 7
     answer(site, "holding", "standby")
-    assert site.run("node drain n2") == 0
+    assert site.run("node drain n2 --wait") == 0
 
 
 @pytest.fixture
@@ -155,6 +166,7 @@ def test_apply_sets_awaits_and_removes_an_address(site, fleet_file):
     assert not network(site).address
 
 
+@pytest.mark.long
 def test_apply_restores_a_refused_site_while_others_are_offline(site, fleet_file):
     for number in range(20):
         name = f"store-{number}"
@@ -166,7 +178,7 @@ def test_apply_restores_a_refused_site_while_others_are_offline(site, fleet_file
     answer(site, "conflict", "conflict", detail=MAC)
     answer(site, "", "")
     assert site.run("apply .") == 1
-    assert len(site.err.splitlines()) < 10
+    assert len(site.err) < 1000
     assert not network(site).address
     assert site.ledger.newest(SiteNetwork)["store-19"].address == FIRST
 

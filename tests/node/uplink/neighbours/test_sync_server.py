@@ -91,6 +91,7 @@ def test_wants_the_dependencies_of_the_site_plan():
         "restricted-keys": (),
         "plan/home": (1, 1, 1),
         "voters/home": (),
+        "network/home": (),
         "deployment/moves": (),
         f"member/{N2.id}": (),
         f"node/{N1.id}": (),
