@@ -9,6 +9,7 @@ whose record is damaged can still be found and removed by name.
   servers start at ``.5``, nodes at ``.11`` and guests (`edge.lab.network.guests`) at
   ``.231``. Clients count down from ``.230``. A MAC address is the IP address with a locally
   administered prefix, so it is the same after every boot.
+* No machine gets ``.10``, so that a site can use it as its floating address.
 * A machine's disk is ``folder``, which survives a power loss. Its memory is ``run``, a
   tmpfs, which does not. Sockets are in ``run``, because their paths must be short.
 
@@ -49,6 +50,7 @@ SWITCH_IP_OCTET = 4  # used only with guests, as the DHCP server's address
 OPTIONAL_SERVER_IP_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE_NAME: 7, "broker2": 8}
 """Name of each optional lab server → the last octet of its IP address."""
 MAX_HUBS = 3
+FLOATING_IP_OCTET = 10
 FIRST_NODE_IP_OCTET = 11
 FIRST_VM_IP_OCTET = 231
 LAST_USABLE_IP_OCTET = 254  # .255 is the broadcast address
@@ -195,6 +197,11 @@ class LabLayout:
     def host_address(self) -> str:
         """The host's address in the lab, which is every machine's default gateway."""
         return str(self.subnet[HOST_IP_OCTET])
+
+    @property
+    def floating_address(self) -> str:
+        """A free address for `edgectl site address`."""
+        return str(self.subnet[FLOATING_IP_OCTET])
 
     @property
     def host_mac(self) -> str:

@@ -73,10 +73,10 @@ def check_connections(seen: Observations) -> Iterator[str]:
         if connection.ended_at is None:
             missed = [row for row in rows if row.started_at > connection.last_data_at]
             if missed and missed[0].ended_at < limit:
-                yield f"the connection through {connection.device} hangs: {len(missed)} rows missed"
-    for (work, device), attempts in seen.attempts.items():
+                yield f"the connection of {connection.client} hangs: {len(missed)} rows missed"
+    for (work, client), attempts in seen.attempts.items():
         if work == DATAGRAMS and all(each.error for each in attempts if each.ended_at > limit):
-            yield f"the UDP sender to {device} is not heard although all replicas are healthy"
+            yield f"the UDP sender of {client} is not heard although all replicas are healthy"
 
 
 def check_stops(seen: Observations) -> Iterator[str]:
@@ -121,14 +121,14 @@ def violations(seen: Observations, checks=CHECKS) -> list[str]:
 
 
 def acknowledged(seen: Observations, work: str) -> list[Attempt]:
-    """Return the successful attempts of one kind of work through all devices, oldest first."""
+    """Return the successful attempts of one kind of work by all clients, oldest first."""
     lists = (attempts for (kind, _), attempts in seen.attempts.items() if kind == work)
     successes = (each for attempts in lists for each in attempts if not each.error)
     return sorted(successes, key=lambda attempt: attempt.ended_at)
 
 
 def outage_length(seen: Observations, now: float) -> float:
-    """Return the longest time for which some kind of work has failed through all devices."""
+    """Return the longest time for which some kind of work has failed for all clients."""
     last_successes: dict[str, float] = {}
     for (work, _), attempts in seen.attempts.items():
         successes = (e.ended_at for e in reversed(attempts) if not e.error and e.ended_at <= now)
@@ -223,8 +223,8 @@ def _noticed_restarts(seen: Observations) -> Iterator[str]:
     for start, end in seen.seamless[-1:]:
         for connection in seen.connections:
             if connection.ended_at is not None and start <= connection.ended_at <= end:
-                yield f"the restart ended the connection through {connection.device}"
-        for (work, device), attempts in seen.attempts.items():
+                yield f"the restart ended the connection of {connection.client}"
+        for (work, client), attempts in seen.attempts.items():
             errors = [e.error for e in attempts if e.error and start <= e.started_at <= end]
             if errors and work != DATAGRAMS:
-                yield f"the restart failed {len(errors)} {work} through {device}: {errors[0]}"
+                yield f"the restart failed {len(errors)} {work} of {client}: {errors[0]}"

@@ -1,12 +1,13 @@
-"""The clients of the application. They run on this host and use only its published ports.
+"""The clients of the application. They run on this host and know only the floating address.
 
-Each device has four: one stores rows, one publishes messages, one sends datagrams from a
-single socket, and one listens on a long-lived connection. That connection passes through
-nginx and the Python service to a LISTEN in PostgreSQL, and no hop has a keepalive or a timeout.
+Each client stores rows, publishes messages, sends datagrams from a single socket, and listens on
+a long-lived connection. That connection passes through nginx and the Python service to a LISTEN
+in PostgreSQL, and no hop has a keepalive or a timeout.
 """
 
 import http.client
 import itertools
+import math
 import socket
 import socketserver
 import threading
@@ -86,64 +87,72 @@ class Clients:
     """Runs the clients in threads, and records what they see."""
 
     def __init__(self, fleet: Fleet, seen: Observations) -> None:
-        self._devices, self._seen = fleet.devices, seen
+        self.names = [f"c{number + 1}" for number in range(len(fleet.devices))]
+        self._address = fleet.floating_address
+        self._seen = seen
         self._timeout = TIMEOUT * fleet.slowdown
         self._interval = INTERVAL * fleet.slowdown
         self._datagram_timeout = DATAGRAM_TIMEOUT * min(fleet.slowdown, 10)
         self._stopping = threading.Event()
-        self._streams: dict[str, socket.socket] = {}
+        self._streams: dict[str, tuple[socket.socket, float]] = {}
+        """Client → its long-lived connection, and when that was opened."""
         self._sessions: dict[str, MqttSession] = {}
 
     @contextmanager
     def running(self) -> Iterator[None]:
         """Run all clients until the block ends."""
         threads = []
-        for device in self._devices:
+        for client in self.names:
             for work in (ROWS, MESSAGES, DATAGRAMS):
-                self._seen.attempts[work, device] = []
+                self._seen.attempts[work, client] = []
             loops = (self._store_rows, self._publish, self._send_datagrams, self._listen)
-            threads += [threading.Thread(target=f, args=(device,), daemon=True) for f in loops]
+            threads += [threading.Thread(target=f, args=(client,), daemon=True) for f in loops]
         for thread in threads:
             thread.start()
         try:
             yield
         finally:
             self._stopping.set()
-            for device in self._devices:
-                self.drop_stream(device)
+            self.drop_streams()
             for thread in threads:
                 thread.join(2 * self._timeout)
 
-    def drop_stream(self, device: str) -> None:
-        """End the connection to a device without power, which cannot send a reset."""
-        with suppress(OSError, KeyError):
-            self._streams[device].shutdown(socket.SHUT_RDWR)
+    def drop_streams(self, opened_after: float = -math.inf) -> None:
+        """End long-lived connections from the client's side."""
+        for stream, opened_at in list(self._streams.values()):
+            if opened_at > opened_after:
+                with suppress(OSError):
+                    stream.shutdown(socket.SHUT_RDWR)
 
-    def read_back(self, store: str, device: str) -> set[str]:
+    def youngest_stream_age(self) -> float:
+        """Return the seconds since a client last opened its long-lived connection."""
+        return time.monotonic() - max(opened_at for _, opened_at in list(self._streams.values()))
+
+    def read_back(self, store: str) -> set[str]:
         """Return the keys of all rows or messages; raise one of `ERRORS` on failure."""
         if store == ROWS:
-            return set(self._request(device, "GET", "/rows").split())
-        with closing(MqttSession(self._devices[device], self._timeout)) as session:
+            return set(self._request("GET", "/rows").split())
+        with closing(MqttSession(self._address, self._timeout)) as session:
             return session.read_all()
 
-    def _repeat(self, work: str, device: str, request: Callable[[str], str]) -> None:
+    def _repeat(self, work: str, client: str, request: Callable[[str], str]) -> None:
         for number in itertools.count():
-            key, started_at, error, reply = f"{device}-{number}", time.monotonic(), "", ""
+            key, started_at, error, reply = f"{client}-{number}", time.monotonic(), "", ""
             try:
                 reply = request(key)
             except ERRORS as failure:
                 error = repr(failure)
             attempt = Attempt(started_at, time.monotonic(), key, error, reply)
-            self._seen.attempts[work, device].append(attempt)
+            self._seen.attempts[work, client].append(attempt)
             if self._stopping.wait(started_at + self._interval - attempt.ended_at):
                 return
 
-    def _store_rows(self, device: str) -> None:
-        self._repeat(ROWS, device, lambda key: self._request(device, "POST", f"/rows/{key}"))
+    def _store_rows(self, client: str) -> None:
+        self._repeat(ROWS, client, lambda key: self._request("POST", f"/rows/{key}"))
 
-    def _request(self, device: str, method: str, path: str) -> str:
-        address = self._devices[device]
-        with closing(http.client.HTTPConnection(address, HTTP_PORT, self._timeout)) as connection:
+    def _request(self, method: str, path: str) -> str:
+        connection = http.client.HTTPConnection(self._address, HTTP_PORT, self._timeout)
+        with closing(connection):
             connection.request(method, path)
             with connection.getresponse() as response:
                 body = response.read().decode()
@@ -151,46 +160,46 @@ class Clients:
             raise ConnectionError(f"HTTP {response.status}: {' '.join(body.split())[:120]}")
         return body
 
-    def _publish(self, device: str) -> None:
+    def _publish(self, client: str) -> None:
         def store(key: str) -> str:
-            if device not in self._sessions:
-                self._sessions[device] = MqttSession(self._devices[device], self._timeout)
+            if client not in self._sessions:
+                self._sessions[client] = MqttSession(self._address, self._timeout)
             try:
-                self._sessions[device].store(key)
+                self._sessions[client].store(key)
             except OSError:
-                self._sessions.pop(device).close()
+                self._sessions.pop(client).close()
                 raise
             return ""
 
-        self._repeat(MESSAGES, device, store)
-        if device in self._sessions:
-            self._sessions.pop(device).close()
+        self._repeat(MESSAGES, client, store)
+        if client in self._sessions:
+            self._sessions.pop(client).close()
 
-    def _send_datagrams(self, device: str) -> None:
+    def _send_datagrams(self, client: str) -> None:
         with socket.socket(type=socket.SOCK_DGRAM) as sender:
             sender.settimeout(self._datagram_timeout)
 
             def send(key: str) -> str:
-                sender.sendto(key.encode(), (self._devices[device], UDP_PORT))
+                sender.sendto(key.encode(), (self._address, UDP_PORT))
                 while sender.recv(100) != key.encode():
                     continue  # a late answer to an earlier datagram
                 return ""
 
-            self._repeat(DATAGRAMS, device, send)
+            self._repeat(DATAGRAMS, client, send)
 
-    def _listen(self, device: str) -> None:
+    def _listen(self, client: str) -> None:
         while not self._stopping.is_set():
             with suppress(OSError), ExitStack() as stack:
-                address = (self._devices[device], HTTP_PORT)
+                address = (self._address, HTTP_PORT)
                 stream = stack.enter_context(socket.create_connection(address, self._timeout))
-                self._streams[device] = stream
+                self._streams[client] = (stream, time.monotonic())
                 stream.sendall(b"GET /stream HTTP/1.0\r\n\r\n")
                 if stream.recv(4096).startswith(b"HTTP/1.1 200"):
-                    self._follow(device, stream)
+                    self._follow(client, stream)
             self._stopping.wait(self._interval)
 
-    def _follow(self, device: str, stream: socket.socket) -> None:
-        connection = Connection(device, time.monotonic())
+    def _follow(self, client: str, stream: socket.socket) -> None:
+        connection = Connection(client, time.monotonic())
         self._seen.connections.append(connection)
         stream.settimeout(None)
         try:

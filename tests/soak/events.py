@@ -23,6 +23,8 @@ The database's standby waits longer, so the database must lose nothing.
 """
 LONG_FAILOVER_AFTER = 3600
 ALERT_TIMEOUT = 30.0
+RESET_FROM_AGE = 20.0
+"""Seconds after which the neighbours know of a connection to the floating address, and reset it."""
 DEVICES = ("db", "broker", "other")
 """Devices are named by what they run, so that a list of events means the same in every run."""
 EVENTS_PER_LONG_OUTAGE = 75
@@ -154,7 +156,7 @@ def restart_hub(session: Session, _: str) -> None:
 
 def break_link(session: Session, role: str) -> None:
     device = session.find_device(role)
-    session.fleet.set_link(device, is_up=False)
+    _disconnect(session, device, partial(session.fleet.set_link, is_up=False))
     time.sleep(SHORT_OUTAGE)
     session.fleet.set_link(device, is_up=True)
     _wait_for_devices(session, device)
@@ -162,6 +164,14 @@ def break_link(session: Session, role: str) -> None:
 
 def cut_power(session: Session, role: str) -> None:
     _cut_power(session, session.find_device(role), lambda: time.sleep(SHORT_OUTAGE))
+
+
+def cut_power_of_holder(session: Session, _: str) -> None:
+    """Cut the power of the floating address's holder, once all connections must be reset."""
+    session.wait(
+        lambda: session.clients.youngest_stream_age() > RESET_FROM_AGE, "lasting connections"
+    )
+    _cut_power(session, session.find_holder(), lambda: time.sleep(SHORT_OUTAGE))
 
 
 def take_over(session: Session, _: str) -> None:
@@ -246,9 +256,19 @@ def _lose_database_device(session: Session, device: str, stay_off: Callable[[], 
     takeovers.audit(session, device, lost_at)
 
 
+def _disconnect(session: Session, device: str, disconnect: Callable[[str], None]) -> None:
+    """Disconnect a device. If the address moves, end the connections too young to be reset."""
+    does_address_move = len(session.fleet.devices) > 1 and session.find_holder() == device
+    lost_at = time.monotonic()
+    disconnect(device)
+    if does_address_move:
+        session.clients.drop_streams(opened_after=lost_at - RESET_FROM_AGE)
+
+
 def _cut_power(session: Session, device: str, stay_off: Callable[[], None]) -> None:
-    session.fleet.power_off(device)
-    session.clients.drop_stream(device)
+    _disconnect(session, device, session.fleet.power_off)
+    if len(session.fleet.devices) == 1:
+        session.clients.drop_streams()  # there is no neighbour to reset them
     stay_off()
     session.seen.boots.append((device, time.monotonic()))
     session.fleet.power_on(device)
@@ -308,6 +328,7 @@ KINDS = {
     "hub-restart": Kind(restart_hub, is_seamless=True),
     "link-break": Kind(break_link, DEVICES),
     "power-cut": Kind(cut_power, DEVICES, restarts_daemon=True),
+    "holder-power-cut": Kind(cut_power_of_holder, weight=1),
     "takeover": Kind(take_over, ("db",), weight=1, restarts_daemon=True),
     "transfer-power-cut": Kind(cut_power_during_transfer, weight=1),
     "transfer-device-loss": Kind(lose_fetching_device, weight=1),
@@ -318,7 +339,7 @@ KINDS = {
 }
 FIRST_HALF_ONLY = frozenset(
     {"hub-restart", "daemon-restart:other", "power-cut:other"}
-    | {"transfer-power-cut", "transfer-device-loss"}  # they can hit any device
+    | {"holder-power-cut", "transfer-power-cut", "transfer-device-loss"}  # they can hit any device
 )
 """The hub and one device then run long enough for check 5 to see a leak in their process.
 

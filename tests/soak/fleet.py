@@ -1,6 +1,6 @@
 """What the soak test needs from a fleet. `tests.soak.lab_fleet` implements it for a lab."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Protocol
@@ -9,8 +9,9 @@ from typing import Protocol
 class Fleet(Protocol):
     """A hub and one or more enrolled devices at one site, without deployments."""
 
-    devices: Mapping[str, str]
-    """Device name → the address at which this host reaches its published ports."""
+    devices: Sequence[str]
+    floating_address: str
+    """A free address on the LAN of the devices and this host. The clients use no other."""
     host_address: str
     """The address of this host, which must be local here and reachable from containers."""
     registry: str

@@ -28,7 +28,8 @@ class SoakLab:
         self._lab, self._layout = lab, lab.layout
         self._controller = LabController(self._layout)
         self._daemons = LabFleet(self._controller, lambda _: None)
-        self.devices = {node.name: node.address for node in self._layout.nodes}
+        self.devices = [node.name for node in self._layout.nodes]
+        self.floating_address = self._layout.floating_address
         self.host_address = self._layout.host_address
         self.registry = lab.registry
         self.folder = lab.folder
@@ -61,8 +62,8 @@ class SoakLab:
         sockets = self._shell(HUB_MACHINE_NAME, f"ss -tinHO state established sport = :{HUB_PORT}")
         counts = re.findall(r"([\d.]+)]?:\d+ [^:]*wscale.* bytes_acked:(\d+)", sockets)
         return {
-            device: sum(int(count) for peer, count in counts if peer == address)
-            for device, address in self.devices.items()
+            node.name: sum(int(count) for peer, count in counts if peer == node.address)
+            for node in self._layout.nodes
         }
 
     def remove_image(self, device: str, repository: str) -> bool:

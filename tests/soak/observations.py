@@ -26,7 +26,7 @@ class Attempt:
 class Connection:
     """A long-lived TCP connection on which the client only listens."""
 
-    device: str
+    client: str
     last_data_at: float
     ended_at: float | None = None
 
@@ -91,7 +91,7 @@ class Observations:
 
     slowdown: float = 1.0
     attempts: dict[tuple[str, str], list[Attempt]] = field(default_factory=dict)
-    """(kind of work, device that the client talks to) → its attempts."""
+    """(kind of work, client) → its attempts."""
     connections: list[Connection] = field(default_factory=list)
     audits: list[Audit] = field(default_factory=list)
     takeovers: list[Takeover] = field(default_factory=list)

@@ -53,6 +53,7 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
 
 def _deploy(session: Session) -> None:
     session.edgectl("node", "approve", *session.fleet.devices)  # or they get no copies
+    session.edgectl("site", "address", session.site, session.fleet.floating_address)
     session.set_password("first")
     for deployment in application.DEPLOYMENTS:
         session.deploy(deployment)
@@ -98,11 +99,9 @@ def _evidence(session: Session) -> str:
         sections.append("\n".join((f"--- edgectl {' '.join(command)}", *lines)))
     now = time.monotonic()
     sections.append("--- the last error of each client")
-    for (work, device), attempts in session.seen.attempts.items():
+    for (work, client), attempts in session.seen.attempts.items():
         if last := next((attempt for attempt in reversed(attempts) if attempt.error), None):
-            sections.append(
-                f"{work} through {device}, {now - last.ended_at:.0f} s ago: {last.error}"
-            )
+            sections.append(f"{work} of {client}, {now - last.ended_at:.0f} s ago: {last.error}")
     sections.append("--- the last reports of the servers")
     for each in session.seen.reports[-20:]:
         container = f"{each.slot} on {each.device} ({each.container[:8]})"

@@ -39,6 +39,8 @@ class Session:
         """The ID of the event that reported the last takeover of the database."""
         self.timeout_option = f"--timeout={TIMEOUT * fleet.slowdown:.0f}s"
         self._checks = checks.CHECKS[:-1]  # growth shows only at the end
+        sites = {row["name"]: row["site"] for row in self.query("get", "nodes")}
+        self.site = sites[fleet.devices[0]]
 
     def edgectl(self, *arguments: str, stdin: str = "", codes: tuple[int, ...] = (0,)) -> str:
         """Run edgectl, which must exit with one of ``codes``; return its stdout."""
@@ -82,6 +84,13 @@ class Session:
         if role != "other":
             return hosts[role]
         return min(self.fleet.devices, key=lambda name: name in {hosts["db"], hosts["broker"]})
+
+    def find_holder(self) -> str:
+        """Return the device that holds the floating address."""
+        return self.wait(
+            lambda: (self.query("site", "address", self.site) or {}).get("holder"),
+            "a device to hold the floating address",
+        )
 
     def wait(self, condition: Callable[[], Any], what: str, within: float = TIMEOUT) -> Any:
         """Run the checks until ``condition`` returns a true value, and return that."""
@@ -148,7 +157,7 @@ class Session:
 
         def read() -> list[set[str]]:
             with suppress(*clients.ERRORS):
-                return [self.clients.read_back(store, next(iter(self.fleet.devices)))]
+                return [self.clients.read_back(store)]
             return []
 
         return frozenset(expected - self.wait(read, f"the {store} to be readable")[0])
@@ -163,15 +172,15 @@ class Session:
 
     def _pending_clients(self, since: float) -> list[str]:
         pending = []
-        for (work, device), attempts in self.seen.attempts.items():
+        for (work, client), attempts in self.seen.attempts.items():
             last = attempts[-1] if attempts else None
             if last is None or last.error or last.started_at < since:
-                pending.append(f"{work} through {device}: {last or 'no answer yet'}")
+                pending.append(f"{work} of {client}: {last or 'no answer yet'}")
             elif work == ROWS and last.reply != self.settings["shop"].version:
-                pending.append(f"{work} through {device}: version {last.reply} answers")
+                pending.append(f"{work} of {client}: version {last.reply} answers")
         streams = [each for each in self.seen.connections if each.ended_at is None]
-        silent = set(self.fleet.devices) - {e.device for e in streams if e.last_data_at > since}
-        return [*pending, *(f"the stream through {device} is silent" for device in sorted(silent))]
+        silent = set(self.clients.names) - {e.client for e in streams if e.last_data_at > since}
+        return [*pending, *(f"the stream of {client} is silent" for client in sorted(silent))]
 
     def _pending_replicas(self) -> list[str]:
         rows = self.query("ps") or []

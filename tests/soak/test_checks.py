@@ -31,8 +31,8 @@ def attempts(failing=range(0)):
 def healthy(**changes):
     """Return a run in which everything worked, with some observations replaced."""
     seen = Observations(
-        attempts={(work, "n1"): attempts() for work in (ROWS, MESSAGES, DATAGRAMS)},
-        connections=[Connection("n1", NOW)],
+        attempts={(work, "c1"): attempts() for work in (ROWS, MESSAGES, DATAGRAMS)},
+        connections=[Connection("c1", NOW)],
         audits=[Audit(ROWS, frozenset())],
         reports=[STARTED],
         seamless=[(100, 110)],
@@ -45,7 +45,7 @@ def healthy(**changes):
 
 def failing(work, seconds, **changes):
     seen = healthy(**changes)
-    seen.attempts[work, "n1"] = attempts(seconds)
+    seen.attempts[work, "c1"] = attempts(seconds)
     return seen
 
 
@@ -100,15 +100,15 @@ def test_a_takeover_excuses_no_other_loss(audit):
 
 
 def test_an_open_connection_that_misses_rows_fails():
-    assert failed_checks(healthy(connections=[Connection("n1", 300)])) == {checks.check_connections}
+    assert failed_checks(healthy(connections=[Connection("c1", 300)])) == {checks.check_connections}
 
 
 def test_a_connection_that_was_reset_passes():
-    assert not failed_checks(healthy(connections=[Connection("n1", 300, ended_at=305)]))
+    assert not failed_checks(healthy(connections=[Connection("c1", 300, ended_at=305)]))
 
 
 def test_a_connection_may_be_silent_while_no_rows_are_written():
-    assert not failed_checks(failing(ROWS, range(301, 395), connections=[Connection("n1", 300)]))
+    assert not failed_checks(failing(ROWS, range(301, 395), connections=[Connection("c1", 300)]))
 
 
 @pytest.mark.parametrize(
@@ -121,7 +121,7 @@ def test_a_connection_may_be_silent_while_no_rows_are_written():
     ],
 )
 def test_clients_and_stops_get_time_after_the_replicas_recover(placements):
-    pending = {"connections": [Connection("n1", 300)], "reports": [STARTED, REPLACEMENT]}
+    pending = {"connections": [Connection("c1", 300)], "reports": [STARTED, REPLACEMENT]}
     assert not failed_checks(healthy(placements=placements, **pending))
 
 
@@ -131,7 +131,7 @@ def test_a_udp_sender_that_stays_unheard_fails():
 
 
 def test_a_daemon_restart_must_not_be_noticed():
-    ended = healthy(connections=[Connection("n1", 104, ended_at=105)])
+    ended = healthy(connections=[Connection("c1", 104, ended_at=105)])
     assert failed_checks(ended) == {checks.check_connections}
     assert failed_checks(failing(ROWS, [105])) == {checks.check_connections}
 
@@ -177,9 +177,9 @@ def test_a_short_outage_needs_no_alert():
     assert not failed_checks(failing(ROWS, range(220, 300), diagnoses=[Diagnosis(295, (), ())]))
 
 
-def test_work_through_another_device_is_no_outage():
+def test_work_of_another_client_is_no_outage():
     seen = failing(ROWS, range(200, 401))
-    seen.attempts[ROWS, "n2"] = attempts()
+    seen.attempts[ROWS, "c2"] = attempts()
     assert not failed_checks(seen)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from edge.lab.network import guests
 from tests.soak import application, runner
 from tests.stock.device import Device
+from tests.support.firmware import SITE
 
 EVENTS = ("update", "rotate-secret", "daemon-restart", "link-break", "power-cut")
 """The restart of the unit must fail no request and break no connection."""
@@ -31,7 +32,8 @@ class GuestFleet:
 
     def __init__(self, device: Device) -> None:
         self._device, self._lab = device, device.lab
-        self.devices = {device.name: device.address}
+        self.devices = [device.name]
+        self.floating_address = device.lab.layout.floating_address
         self.host_address = device.lab.layout.host_address
         self.registry = device.lab.registry
         self.folder = device.lab.folder
@@ -65,6 +67,7 @@ def test_the_application_survives_ordinary_events(device: Device) -> None:
     try:
         assert runner.run(GuestFleet(device), EVENTS) == len(EVENTS)
     finally:
+        device.lab.edgectl("site", "address", SITE, "--off", code=None)
         for deployment in reversed(application.DEPLOYMENTS):
             device.lab.edgectl("delete", deployment, "--yes", code=None)
     device.wait(lambda: not device.run("podman ps -q"), "the application has stopped")
