@@ -2,8 +2,8 @@
 
 The benchmarks measure the packaged programs, which are built first if the source has changed.
 Without a name, list the benchmarks. The report goes to stdout and progress to stderr; ``-o json``
-includes every sample. The exit code is 0 even if a target is missed, because a benchmark is not a
-test.
+includes every sample. A missed target of the floating address makes the exit code 1. Other misses
+are only reported.
 """
 
 import argparse
@@ -30,7 +30,8 @@ BENCHES = {
     "schedules": "resource use of an idle device with 20 schedules and 5 functions",
     "once": "duplicate runs of a once-per-site schedule (simulated)",
     "machines": "boot time, memory overhead and shutdown time of a virtual machine",
-    "failover": "time from a device failure until its workloads respond elsewhere",
+    "failover": "time from a device failure until clients are served, compared with keepalived",
+    "address": "CPU use of the device that holds a floating address",
     "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
     "data_moves": "downtime of a database in a drain, compared with its own stop and start",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
@@ -93,7 +94,7 @@ def main() -> int:
         return 1
     format_report = measure.as_json if args.output == "json" else measure.table
     print(format_report(replace(report, programs=programs)))
-    return 0
+    return int(any(target.is_required and not target.is_met for target in report.targets))
 
 
 if __name__ == "__main__":

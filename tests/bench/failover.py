@@ -1,9 +1,15 @@
-"""Time from the failure of a device until its workloads respond on other devices.
+"""Time from the failure of a device until clients are served again.
 
-Five devices run ten single-replica workloads, with the hub and the broker disconnected. The clock
-starts, then one device is disconnected and powered off. *Answering* is the first HTTP 200 from any
-other device, polled from outside. The device is restored before the next trial, and each workload
-must again have exactly one running replica.
+In each trial the hub and the broker are disconnected. The clock starts, then one device is
+disconnected and powered off. The device is restored before the next trial.
+
+``--client-trials``: a client on the LAN uses the floating address of three devices. keepalived runs
+beside Tutti, with its defaults and a second address. The device that fails holds both addresses,
+the only replica of a web server, and one of two MQTT brokers. Another web server runs on every
+device. A mosquitto_sub has been connected to each broker for 30 s.
+
+``--trials``: five devices run ten single-replica workloads, without a floating address. The time
+ends at the first HTTP 200 from any other device. The following applies only to these trials.
 
 Swarm gets five machines and ten services too. Its manager stays up, and each trial permanently
 removes one worker.
@@ -25,8 +31,8 @@ from edge.lab import processes
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from edge.lab.network import switch
+from tests.bench import failover_client, http_probe, measure, swarm
 from tests.bench import fleet as fleets
-from tests.bench import http_probe, measure, swarm
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
@@ -53,6 +59,7 @@ PORTS = tuple(range(FIRST_PORT, FIRST_PORT + WORKLOADS))
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--client-trials", type=int, default=7, help="none with --strict or --loss")
     parser.add_argument("--trials", type=int, default=10)
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
@@ -62,6 +69,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
+    """Run both kinds of trial, and join their reports."""
+    reports = []
+    if args.client_trials and not (args.strict or args.loss):
+        reports.append(failover_client.run_trials(args.client_trials))
+    if args.trials:
+        reports.append(_measure_workloads(args))
+    if not reports:
+        raise BenchFailed("nothing to measure: give --trials a number above 0")
+    return Report(
+        bench="failover",
+        figures=tuple(figure for report in reports for figure in report.figures),
+        targets=tuple(target for report in reports for target in report.targets),
+        notes=tuple(note for report in reports for note in report.notes),
+    )
+
+
+def _measure_workloads(args: argparse.Namespace) -> Report:
     """Measure failover in Tutti, then in Swarm."""
     with fleets.fleet("--nodes", str(args.nodes)) as fleet:
         fleet.pull()

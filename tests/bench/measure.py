@@ -72,6 +72,8 @@ class Target:
     value: float
     at_most: float
     unit: str
+    is_required: bool = False
+    """Whether a miss makes the benchmark exit with 1."""
 
     @property
     def is_met(self) -> bool:
