@@ -24,12 +24,14 @@ from typing import TypeVar
 
 from edge.errors import LabError
 from edge.lab import programs
+from edge.lab.layout import DEFAULT_SITE, FLOATING_IP_OCTET
 
 DEFAULT_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
 STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
 POLL_INTERVAL = 0.5  # seconds
 HTTP_POLL_INTERVAL = 0.02  # short, because the demo prints how long it waited
+DEVICES = ("n1", "n2", "n3")
 WEB_PORT = 8080
 SHOP_PORT = 8081
 SALES_PATH = "/cgi-bin/sales"
@@ -43,6 +45,7 @@ WEB_MANIFEST = """name = "web"
 [workload.web]
 image = "REGISTRY/web:1"
 ports = ["8080:80"]
+publish = "site"
 replicas = 3
 failover = "available"
 resources = { memory = "32MiB", cpus = 0.25 }
@@ -53,6 +56,7 @@ SHOP_MANIFEST = """name = "shop"
 [workload.till]
 image = "REGISTRY/till:1"
 ports = ["8081:80"]
+publish = "site"
 volumes = ["data:/data"]
 failover = "available"
 replicate = { every = "10s", failover_after = "3s" }
@@ -101,7 +105,8 @@ class DemoSession:
         self.name = f"demo{octet}"
         self.subnet = f"10.{octet}.0.0/24"
         self.registry = f"10.{octet}.0.1:5000"
-        self.addresses = {f"n{each}": f"10.{octet}.0.{10 + each}" for each in (1, 2, 3)}
+        self.address = f"10.{octet}.0.{FLOATING_IP_OCTET}"
+        """The site's floating address, to which all requests go."""
         self.sales: dict[int, float] = {}
         """Sale number → when the shop app confirmed it, by the monotonic clock."""
         home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
@@ -166,6 +171,8 @@ def _run_steps(demo: DemoSession) -> None:
     _narrate("1. Start a lab: registry, broker, hub and three self-enrolling devices.")
     demo.run_lab_command("up", "--subnet", demo.subnet, "--nodes", "3")
     demo.run_edgectl("get", "nodes")
+    _narrate("   Give the site one address. Every request of this demo goes there.")
+    demo.run_edgectl("site", "address", DEFAULT_SITE, demo.address)
     _deploy(demo)
     _secret(demo)
     _crash(demo)
@@ -195,8 +202,7 @@ def _deploy(demo: DemoSession) -> None:
     demo.run_edgectl("plan", "web.toml")
     demo.run_edgectl("deploy", "web.toml", "--yes")
     demo.run_edgectl("ps")
-    for node, address in demo.addresses.items():
-        print(f"{node} responds: {_await_response(address)}")
+    print(f"{demo.address} responds: {_await_response(demo)}")
 
 
 def _secret(demo: DemoSession) -> None:
@@ -217,12 +223,12 @@ def _secret(demo: DemoSession) -> None:
 
 def _crash(demo: DemoSession) -> None:
     _narrate("4. Crash a container: n2 restarts its web server after a kill -9.")
-    find = f"podman inspect -f '{{{{.State.Pid}}}}' {_container('web')}"
-    kill = f"kill -9 $({find})"
-    demo.run_lab_command("exec", "n2", "--", "sh", "-c", kill)
-    start = time.monotonic()
-    response = _await_response(demo.addresses["n2"])
-    print(f"n2 responds again after {time.monotonic() - start:.2f} s: {response}")
+    find_pid = partial(_find_pid, demo, "n2", "web")
+    old_pid = _wait(find_pid, "the web server on n2")
+    demo.run_lab_command("exec", "n2", "--", "sh", "-c", f"kill -9 {old_pid}")
+    print(f"{demo.address} responds: {_await_response(demo)}")
+    _wait(lambda: find_pid() not in {0, old_pid}, "n2 to restart its web server")
+    print(f"n2 has restarted its web server, as process {find_pid()}")
 
 
 def _deploy_shop(demo: DemoSession) -> str:
@@ -230,15 +236,17 @@ def _deploy_shop(demo: DemoSession) -> str:
     _narrate("5. Deploy a shop app: its sales are in SQLite, and a neighbour keeps a copy.")
     _write_till_image(demo.folder / "till")
     demo.run_lab_command("image", "till", "till:1", "--command=/init")
-    demo.run_edgectl("node", "approve", *demo.addresses)
+    demo.run_edgectl("node", "approve", *DEVICES)
     demo.run_edgectl("plan", "shop.toml")
     demo.run_edgectl("deploy", "shop.toml", "--yes")
-    (row,) = json.loads(demo.query_edgectl("ps", "shop", "-o", "json"))
-    for node in demo.addresses:
+    owner = _find_holder(demo)
+    if _wait(partial(_shop_device, demo), "the shop app's device") != owner:
+        print(f"\nto show the worst case, the app joins the address on {owner}")
+        demo.run_edgectl("move", "shop", "--to", owner)
+    for node in DEVICES:
         _wait(partial(_can_fail_over, demo, node), f"device {node} to receive its failover plan")
-    owner = str(row["node"])
     print("recording one sale a second, until the neighbour has a copy of the first few")
-    _wait(partial(_sell_until_copied, demo, owner), "a copy of the sales", SALE_INTERVAL)
+    _wait(partial(_sell_until_copied, demo), "a copy of the sales", SALE_INTERVAL)
     demo.run_edgectl("volumes")
     return owner
 
@@ -263,16 +271,16 @@ def _find_program(name: str, package: str) -> str:
     raise DemoError(f"cannot find {name}: run apt-get install {package}")
 
 
-def _sell(demo: DemoSession, node: str) -> None:
+def _sell(demo: DemoSession) -> None:
     """Record the next sale, and note when the shop app confirmed it."""
     number = len(demo.sales) + 1
-    _wait(lambda: number in _fetch_sales(demo, node, str(number)), f"{node} to record a sale")
+    _wait(lambda: number in _fetch_sales(demo, str(number)), "the shop app to record a sale")
     demo.sales[number] = time.monotonic()
 
 
-def _sell_until_copied(demo: DemoSession, node: str) -> bool:
+def _sell_until_copied(demo: DemoSession) -> bool:
     """Record a sale; return whether a copy has the first `COPIED_SALES`."""
-    _sell(demo, node)
+    _sell(demo)
     if len(demo.sales) < COPIED_SALES:
         return False
     elapsed = time.monotonic() - demo.sales[COPIED_SALES]
@@ -281,9 +289,9 @@ def _sell_until_copied(demo: DemoSession, node: str) -> bool:
     return any(age is not None and age < elapsed for age in ages)
 
 
-def _fetch_sales(demo: DemoSession, node: str, new_sale: str = "") -> list[int]:
-    """Return the sales in a device's database, or none if the shop app does not respond."""
-    response = _fetch(demo.addresses[node], SHOP_PORT, f"{SALES_PATH}?{new_sale}")
+def _fetch_sales(demo: DemoSession, new_sale: str = "") -> list[int]:
+    """Return the sales in the database, or none if the shop app does not respond."""
+    response = _fetch(demo.address, SHOP_PORT, f"{SALES_PATH}?{new_sale}")
     return [int(each) for each in response.split()[1:]]
 
 
@@ -314,46 +322,42 @@ def _reported_lag(demo: DemoSession, node: str) -> float:
 
 
 def _fail_over(demo: DemoSession, owner: str) -> tuple[str, set[int]]:
-    """Stop hub and broker, and power off the shop app's device.
+    """Stop hub and broker, and power off the device with the shop app and the address.
 
     Returns its new device, and the sales that are missing there.
     """
     _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
     demo.run_lab_command("cut", "hub")
     demo.run_lab_command("cut", "broker")
-    _sell(demo, owner)
-    print(f"\nsales on {owner}: {_format_sales(_fetch_sales(demo, owner))}")
+    _sell(demo)
+    print(f"\nsales at {demo.address}: {_format_sales(_fetch_sales(demo))}")
     lost_at = time.monotonic()
     demo.run_lab_command("kill", owner)
     start = time.monotonic()
-    others = [each for each in demo.addresses if each != owner]
-    successor = _wait(
-        lambda: next((node for node in others if _is_shop_up(demo, node)), ""),
-        "the shop app to fail over to another device",
-        HTTP_POLL_INTERVAL,
-    )
+    response = _await_response(demo)
+    print(f"{demo.address} responds again after {time.monotonic() - start:.2f} s: {response}")
+    present = _wait(partial(_fetch_sales, demo), "the shop app to fail over", HTTP_POLL_INTERVAL)
     took = time.monotonic() - start
+    successor = _wait(
+        lambda: next((node for node in DEVICES if _find_pid(demo, node, "shop")), ""),
+        "the shop app's new device",
+    )
     print(f"{successor} took over: the shop app is up {took:.2f} s after the power loss")
     lag = _reported_lag(demo, successor)
-    present = _wait(partial(_fetch_sales, demo, successor), f"the sales on {successor}")
-    print(f"sales on {successor}: {_format_sales(present)}")
+    print(f"sales at {demo.address}: {_format_sales(present)}")
     # The lag counts back from when the neighbour noticed the loss, which is after `lost_at`.
     missing = check_lost_sales(demo.sales, present, since=lost_at - lag)
     print(f"every sale older than {lag} s survived; newer and missing: {_format_sales(missing)}")
     return successor, missing
 
 
-def _is_shop_up(demo: DemoSession, node: str) -> bool:
-    return bool(_fetch(demo.addresses[node], SHOP_PORT, SALES_PATH))
-
-
 def _offline_reboot(demo: DemoSession, node: str) -> None:
     _narrate(f"7. Reboot: {node} powers on while hub and broker are still offline.")
     demo.run_lab_command("boot", node)
     start = time.monotonic()
-    response = _await_response(demo.addresses[node])
+    _wait(partial(_find_pid, demo, node, "web"), f"the web server on {node}")
     took = time.monotonic() - start
-    print(f"{node} runs its web server again, {took:.1f} s later: {response}")
+    print(f"{node} runs its web server again, {took:.1f} s later")
     demo.run_lab_command("exec", node, "--", "edge-node", "status")
 
 
@@ -363,8 +367,8 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
     demo.run_lab_command("heal", "broker")
     _wait(lambda: _shop_device(demo) == successor, "the hub to report the shop app's new device")
     demo.run_edgectl("ps", "shop")
-    if not _is_shop_up(demo, successor):
-        raise DemoError(f"the shop app no longer responds on {successor}")
+    if not _fetch_sales(demo):
+        raise DemoError(f"the shop app no longer responds at {demo.address}")
 
 
 def _recover_sales(demo: DemoSession, node: str, missing: set[int]) -> None:
@@ -391,7 +395,21 @@ def _can_fail_over(demo: DemoSession, node: str) -> bool:
     view = json.loads(demo.query_edgectl(*args, "-o", "json") or "{}").get("site_view", {})
     alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
     slots = [each["slot"] for each in view.get("slots", ()) if each["holder"]]
-    return len(alive) == len(demo.addresses) - 1 and "shop/till.1" in slots
+    return len(alive) == len(DEVICES) - 1 and "shop/till.1" in slots
+
+
+def _find_holder(demo: DemoSession) -> str:
+    """Return the device that holds the site's address."""
+    args = ("site", "address", DEFAULT_SITE, "-o", "json")
+    what = f"a device to hold {demo.address}"
+    return str(_wait(lambda: json.loads(demo.query_edgectl(*args) or "{}").get("holder"), what))
+
+
+def _find_pid(demo: DemoSession, node: str, deployment: str) -> int:
+    """Return the process ID of a deployment's container on a device, or 0 if none runs."""
+    script = f"podman inspect -f '{{{{.State.Pid}}}}' {_container(deployment)}"
+    args = ("lab", "exec", "--name", demo.name, node, "--", "sh", "-c", script)
+    return int(demo.query_edgectl(*args) or 0)
 
 
 def _shop_device(demo: DemoSession) -> str:
@@ -430,9 +448,10 @@ def _fetch(address: str, port: int = WEB_PORT, path: str = "/") -> str:
         return ""
 
 
-def _await_response(address: str) -> str:
-    """Wait for a device's web server and return its response."""
-    return _wait(partial(_fetch, address), f"a response from {address}", HTTP_POLL_INTERVAL)
+def _await_response(demo: DemoSession) -> str:
+    """Wait for a web server at the site's address and return its response."""
+    what = f"a response from {demo.address}"
+    return _wait(partial(_fetch, demo.address), what, HTTP_POLL_INTERVAL)
 
 
 def _files_containing(folder: Path, needle: bytes) -> list[str]:

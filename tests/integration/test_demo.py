@@ -21,8 +21,9 @@ def test_demo_runs_all_steps_and_cleans_up(tmp_path):
             check=False,
         )
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
-    steps = ("n3    ready", "3/3 replicas", "nowhere", "responds again", "took over")
+    steps = ("n3    ready", "3/3 replicas", "nowhere", "has restarted", "took over")
     for expected in (*steps, "survived", "web server", "later", "diverged", "recovered/sales.db"):
         assert expected in done.stdout + done.stderr
+    assert f"10.{octet}.0.10 responds again" in done.stdout
     assert not list(tmp_path.iterdir())
     assert not list(Path("/run/netns").glob(f"demo{octet}-*"))

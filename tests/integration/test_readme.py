@@ -1,6 +1,7 @@
 """The README's lab commands, run verbatim in their own namespaces."""
 
 import os
+import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -41,5 +42,6 @@ def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "web 1 on web-1" in done.stdout
+    assert set(re.findall(r"http://([\d.]+)", commands)) == {"10.90.0.10"}
+    assert done.stdout.count("web 1 on web-") == 2
     assert "lab lab is removed" in done.stderr

@@ -23,6 +23,9 @@ edgectl exec hello/web.2 -- nslookup -type=a web.hello.internal
 edgectl exec hello/web.2 -- sh -c 'wget -T 20 -q -O /dev/null http://web/'
 """
 """The lab image's tools work, including the wget option that crashes in Debian 12's BusyBox."""
+FAILOVER_CHECK = """\
+until [ "$(edgectl ps | grep -v " $holder  *lab " | grep -c ' healthy ')" = 2 ]; do sleep 1; done
+"""
 REPLACE_PODMAN = """\
 unset EDGE_LAB_PODMAN EDGE_BUILDER
 mount --bind {program} "$(command -v podman)"
@@ -61,10 +64,16 @@ def test_tutorial_commands_work_verbatim(tmp_path: Path, podman: str) -> None:
     if podman == "podman5":
         script = REPLACE_PODMAN.format(program=image_builders.install_podman_5(tmp_path)) + script
     script = script.replace(FAILING_COMMAND, f'{FAILING_COMMAND} || echo "exit code $?"')
-    script = script.replace("edgectl lab kill", f"{TOOLS_CHECK}edgectl lab kill")
+    script = script.replace("edgectl lab kill", f"{TOOLS_CHECK}echo lost $holder; edgectl lab kill")
+    script = script.replace("edgectl lab boot", f"{FAILOVER_CHECK}edgectl lab boot")
     output = run_isolated(script, tmp_path)
-    for expected in ("Hello from n1", "response:200", "swordfish", "exit code 6", "Hello from n3"):
+    for expected in ("response:200", "swordfish", "exit code 6"):
         assert expected in output
+    assert set(re.findall(r"http://([\d.]+)", script)) == {"10.90.0.10"}
+    ((lost, answering),) = re.findall(
+        r"^lost (n\d)$.*?Hello from (n\d)", output, re.MULTILINE | re.DOTALL
+    )
+    assert answering != lost
     program_output = re.findall(r"version (one|two)$", output, re.MULTILINE)
     assert program_output == ["one", "two"]
     after_rollback = output.partition("exit code 6")[2].splitlines()
