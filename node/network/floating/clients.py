@@ -21,17 +21,21 @@ CLIENTS_PER_ENTRY = GOSSIP_BODY_MAX // CLIENT.size
 class ClientList(Struct):
     """Keeps each connection in the same gossip entry, so that a change rewrites few entries."""
 
-    _previous: set[bytes] = field(default_factory=set)
+    _previous: set[bytes] | None = None
     _entries: dict[str, list[bytes]] = field(default_factory=dict)
 
     def update(self, connections: Iterable[Connection]) -> dict[str, bytes]:
-        """Return the entries for the connections that the previous call has also seen."""
+        """Return the entries for the connections that the previous call has also seen.
+
+        The first call takes all, because they may date from before a restart of the daemon.
+        """
         current = {
             CLIENT.pack(int(IPv4Address(each.caller)), each.caller_port, each.port)
             for each in connections
             if _is_client(IPv4Address(each.caller))
         }
-        new = sorted((current & self._previous).difference(*self._entries.values()))
+        lasting = current if self._previous is None else current & self._previous
+        new = sorted(lasting.difference(*self._entries.values()))
         self._previous = current
         for key in GOSSIP_KEYS:
             entry = [each for each in self._entries.get(key, ()) if each in current]

@@ -50,6 +50,8 @@ class FloatingAddressService(OptionalService):
         self._is_stopped = False
         self._gossip = {claims.GOSSIP_KEY: b"a claim of the previous daemon"}
         self._clients = clients.ClientList()
+        self._list_due_at = 0.0
+        """By the event loop's clock. Resets must not postpone the next listing."""
         self._reset_due = asyncio.Event()
         self._served_address = ""
         """The address that this device has held, until its conntrack entries are deleted."""
@@ -78,8 +80,9 @@ class FloatingAddressService(OptionalService):
         """List and reset the clients' connections, until cancelled."""
         try:
             while True:
+                remaining = self._list_due_at - asyncio.get_running_loop().time()
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(CLIENT_LIST_INTERVAL):
+                    async with asyncio.timeout(remaining):
                         await self._reset_due.wait()
                 try:
                     await self._update_connections()
@@ -202,6 +205,8 @@ class FloatingAddressService(OptionalService):
     async def _update_connections(self) -> None:
         is_reset_due = self._reset_due.is_set()
         self._reset_due.clear()
+        if not is_reset_due:
+            self._list_due_at = asyncio.get_running_loop().time() + CLIENT_LIST_INTERVAL
         address = self._address
         has_moved = self._election.is_held_by_neighbour and not self._election.holds
         if self._served_address and (has_moved or self._served_address != address):

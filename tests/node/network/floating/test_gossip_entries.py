@@ -24,9 +24,14 @@ def received(entries):
 
 def test_only_connections_from_the_lan_that_were_seen_twice_are_listed():
     listed = clients.ClientList()
+    listed.update(())
     container = connections([9], caller="240.0.0.5")
     assert not received(listed.update(connections([1, 2]) | container))
     assert received(listed.update(connections([2, 3]) | container)) == connections([2])
+
+
+def test_a_restarted_daemon_lists_the_existing_connections_at_once():
+    assert received(clients.ClientList().update(connections([1, 2]))) == connections([1, 2])
 
 
 def test_full_list_replaces_a_closed_connection_in_one_entry():
