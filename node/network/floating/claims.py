@@ -47,7 +47,7 @@ def read_claims(view: MeshView, address: str) -> dict[str, Claim]:
     """Return the claims of all neighbours, including dead ones, by device ID."""
     claims = {}
     for device in view.peers:
-        body = view.gossip.get(device, {}).get(GOSSIP_KEY, b"")
+        body = view.gossip_body(device, GOSSIP_KEY)
         claim = decoding.try_decode(body, Claim, codec=decoding.MSGPACK)
         if claim and claim.address == address:
             claims[device] = claim

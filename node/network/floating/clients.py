@@ -47,7 +47,7 @@ class ClientList(Struct):
 
 def read_connections(view: MeshView, address: str) -> list[Connection]:
     """Return the connections that the neighbours have listed."""
-    bodies = (view.gossip.get(d, {}).get(key, b"") for d in view.peers for key in GOSSIP_KEYS)
+    bodies = (view.gossip_body(device, key) for device in view.peers for key in GOSSIP_KEYS)
     packed = b"".join(body for body in bodies if not len(body) % CLIENT.size)
     return [
         Connection(

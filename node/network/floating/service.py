@@ -7,10 +7,12 @@ from contextlib import suppress
 
 import msgspec
 
+from edge.async_events import wait_for_event
 from edge.errors import EdgeError
 from edge.services import firewalls, floating_address
 from edge.services.floating_address import State, Status
 from node.failover.service import FailoverService
+from node.failover.update_permits import GossipPublisher
 from node.lazy_service import OptionalService
 from node.network import peers
 from node.network.floating import claims, clients
@@ -48,7 +50,8 @@ class FloatingAddressService(OptionalService):
         self._election = Election(me=self._agent.ledger.me)
         self._timer: asyncio.TimerHandle | None = None
         self._is_stopped = False
-        self._gossip = {claims.GOSSIP_KEY: b"a claim of the previous daemon"}
+        self._claim = GossipPublisher(failover.mesh, {claims.GOSSIP_KEY: b"the previous daemon's"})
+        self._client_entries = GossipPublisher(failover.mesh)
         self._clients = clients.ClientList()
         self._list_due_at = 0.0
         """By the event loop's clock. Resets must not postpone the next listing."""
@@ -72,7 +75,7 @@ class FloatingAddressService(OptionalService):
             delay = min(self._step(now), STEP_INTERVAL_MAX)
             self._timer = asyncio.get_running_loop().call_later(max(0.0, delay), self.wake)
         claim = self._election.claim
-        self._publish({claims.GOSSIP_KEY: msgspec.msgpack.encode(claim) if claim else b""})
+        self._claim.publish({claims.GOSSIP_KEY: msgspec.msgpack.encode(claim) if claim else b""})
         self._report(self._election.status)
         self._update_dns()
 
@@ -81,9 +84,7 @@ class FloatingAddressService(OptionalService):
         try:
             while True:
                 remaining = self._list_due_at - asyncio.get_running_loop().time()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(remaining):
-                        await self._reset_due.wait()
+                await wait_for_event(self._reset_due, remaining)
                 try:
                     await self._update_connections()
                 except (EdgeError, OSError) as error:
@@ -174,16 +175,6 @@ class FloatingAddressService(OptionalService):
             case "reset-clients":
                 self._reset_due.set()
 
-    def _publish(self, entries: dict[str, bytes]) -> None:
-        for key, body in entries.items():
-            if body == self._gossip.get(key, b""):
-                continue
-            self._gossip[key] = body
-            if body:
-                self._failover.mesh.announce(key, body)
-            else:
-                self._failover.mesh.withdraw(key)
-
     def _report(self, status: Status | None) -> None:
         if status == self.status:
             return
@@ -210,7 +201,7 @@ class FloatingAddressService(OptionalService):
         address = self._address
         has_moved = self._election.is_held_by_neighbour and not self._election.holds
         if self._served_address and (has_moved or self._served_address != address):
-            self._publish(self._clients.update(()))
+            self._client_entries.publish(self._clients.update(()))
             await self._network.end_address_flows(self._served_address, was_holder=True)
             self._served_address = ""
         if not self._election.holds:
@@ -222,4 +213,5 @@ class FloatingAddressService(OptionalService):
             view = self._failover.mesh.view
             await self._network.reset_clients(clients.read_connections(view, address))
         else:
-            self._publish(self._clients.update(await self._network.list_clients(address)))
+            connections = await self._network.list_clients(address)
+            self._client_entries.publish(self._clients.update(connections))
