@@ -134,7 +134,7 @@ def test_unusable_addresses_are_refused_and_the_old_one_returns(site):
 
 def test_address_has_moved_when_a_drain_or_leave_returns(site):
     drained = site.holder()
-    site.lab.edgectl("node", "drain", drained, "--yes")
+    site.lab.edgectl("node", "drain", drained, "--wait")
     (successor,) = site.holders()
     assert successor != drained
     site.lab.edgectl("node", "uncordon", drained)
