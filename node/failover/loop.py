@@ -148,6 +148,7 @@ class FailoverLoop:
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
     _step_at: float = 0.0
     _sleep: asyncio.Timeout | None = None
+    _busy_while_leaving: frozenset[str] = frozenset()
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
     """Replica ID → the PID file, container and deadline last given to the lease watchdog."""
@@ -283,9 +284,7 @@ class FailoverLoop:
         self.agent.given_up.clear()
         self._emit(outcome.events)
         self._peer_events.track_failed_over_replicas(outcome.events, now)
-        if self.failover.ownership.owners != self._owners:
-            self._owners = dict(self.failover.ownership.owners)
-            self.on_owner_change()
+        self._notify_of_owner_change()
         decision = self._site_decision()
         if decision != self.agent.site_decision:
             self._apply_to_agent(decision)
@@ -454,6 +453,15 @@ class FailoverLoop:
             return False
         slots = self.failover.ownership.owners.keys() - self.load_downtime().inputs.held
         return not any(e in self.outcome.owned or self._local_replica(e).is_running for e in slots)
+
+    def _notify_of_owner_change(self) -> None:
+        """Keep the status file current. `edge-node leave` polls it until no container is busy."""
+        owners = self.failover.ownership.owners
+        busy = frozenset(self.agent.observed.busy if self.is_leaving else ())
+        if owners != self._owners or busy != self._busy_while_leaving:
+            self._owners = dict(owners)
+            self._busy_while_leaving = busy
+            self.on_owner_change()
 
     def _build_input(self, view: MeshView) -> FailoverInput:
         agent = self.agent

@@ -5,7 +5,9 @@ from math import inf
 import pytest
 
 from edge.sim import network
+from edge.sim.device.runtime import SimRuntime
 from edge.sim.network import LinkQuality
+from edge.sim.scenario.generators import fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site
@@ -148,3 +150,23 @@ def test_device_that_cannot_forward_is_no_candidate(problem, state):
     (successor,) = site.watch(4)[-1]
     assert successor != holder.name
     assert site.reported()[holder.name].state == state
+
+
+def test_status_file_shows_the_end_of_a_handover_that_removes_only_a_standby(monkeypatch):
+    deployments = {"web": (fake_workload("web", "available", 1),)}
+    scenario = Scenario(seed=1, sites={"a": 2}, deployments=deployments, duration=inf)
+    simulation = Simulation(scenario).run(15)
+    (daemon,) = (each.daemon for each in simulation.nodes.values() if not each.containers.running)
+    written = []
+    perform = SimRuntime.perform_action
+
+    def perform_slowly(*arguments):
+        simulation.kernel.after(1, lambda: perform(*arguments))
+
+    monkeypatch.setattr(SimRuntime, "perform_action", perform_slowly)
+    monkeypatch.setattr(
+        daemon.reporter, "_write_status", lambda: written.append(daemon.site.status())
+    )
+    daemon.thread.after(0, daemon.failover.leave)
+    simulation.run_for(5)
+    assert written[-1]["handed_over"]
