@@ -35,9 +35,9 @@ from node.uplink.hub_proxy import HubProxy
 
 if TYPE_CHECKING:
     from node.bundles.service import BundleService
+    from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
-    from node.network.floating.service import FloatingAddressService
     from node.reboot.coordinator import Coordinator
     from node.remote.call import RemoteCall
     from node.remote.dispatcher import CallDispatcher
@@ -285,7 +285,7 @@ class ServiceRegistry:
         return LogForwarder(daemon.agent, daemon.host.logs, daemon.clock, daemon.report_due.set)
 
     def _create_floating_address(self) -> "FloatingAddressService":
-        from node.network.floating.service import FloatingAddressService
+        from node.floating.service import FloatingAddressService
 
         return FloatingAddressService(self._daemon.failover, self._daemon.network)
 

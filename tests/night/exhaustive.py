@@ -252,7 +252,7 @@ EXHAUSTIVE_PARTS = {
         20,
         "the floating address, on a lab and in the simulator",
         (*integration("floating_address"), "sim-addresses 1000"),
-        ("node/network", "netmesh"),
+        ("node/floating", "node/network", "netmesh"),
     ),
     "network-faults": Part(
         15,

@@ -9,7 +9,7 @@ OPTIONAL_PACKAGES = (
     "node.bundles.",
     "node.images.sharing.",
     "node.logs.forwarding.",
-    "node.network.floating",
+    "node.floating",
     "node.reboot.",
     "node.remote.",
     "node.replication.",

@@ -7,7 +7,7 @@ from functools import partial
 
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.network import SimNetwork
-from node.network.floating.interfaces import Attachment
+from node.floating.interfaces import Attachment
 
 
 @dataclass(slots=True, kw_only=True, repr=False, eq=False)
@@ -59,7 +59,7 @@ class SimInterface:
 
 @dataclass(slots=True, kw_only=True, repr=False)
 class SimLan:
-    """Stands for `node.network.floating.lan.Lan` during one run of a daemon."""
+    """Stands for `node.floating.lan.Lan` during one run of a daemon."""
 
     interface: SimInterface
     on_change: Callable[[], None]

@@ -15,8 +15,8 @@ from edge.sim.device.replication import SimDriver
 from edge.sim.device.updater import SimDownloader
 from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
-from node.network.floating.lan import Lan
-from node.network.floating.service import FloatingAddressService
+from node.floating.lan import Lan
+from node.floating.service import FloatingAddressService
 from node.replication.coordinator import DataCoordinator
 from node.reporter import StatusReporter
 from node.services import DaemonParts, ServiceRegistry

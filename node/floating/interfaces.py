@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.services.floating_address import State, Status
 from netmesh.addresses import NetworkState, external_addresses
-from node.network.floating.claims import MACS_MAX
+from node.floating.claims import MACS_MAX
 
 
 class Attachment(Struct, frozen=True, kw_only=True):

@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from netmesh import netlink
+from node.floating.arp import ArpSocket
+from node.floating.interfaces import Attachment, choose_interface
 from node.network import link_monitor
-from node.network.floating.arp import ArpSocket
-from node.network.floating.interfaces import Attachment, choose_interface
 
 SYS_NET = Path("/sys/class/net")
 READ_PAUSE = 0.02

@@ -2,7 +2,7 @@ import msgspec
 
 from netmesh.view import MeshView, Peer
 from netmesh.wire import GOSSIP_BODY_MAX
-from node.network.floating import claims, clients
+from node.floating import claims, clients
 from node.network.stale_connections import Connection
 
 ADDRESS = "192.168.100.250"

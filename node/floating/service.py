@@ -13,12 +13,12 @@ from edge.services import firewalls, floating_address
 from edge.services.floating_address import State, Status
 from node.failover.service import FailoverService
 from node.failover.update_permits import GossipPublisher
+from node.floating import claims, clients
+from node.floating.claims import Claim, Penalty
+from node.floating.election import LIFETIME, Action, Election, ElectionInput
+from node.floating.lan import Lan
 from node.lazy_service import OptionalService
 from node.network import peers
-from node.network.floating import claims, clients
-from node.network.floating.claims import Claim, Penalty
-from node.network.floating.election import LIFETIME, Action, Election, ElectionInput
-from node.network.floating.lan import Lan
 from node.network.manager import NetworkManager
 
 RESTART_LIFETIME = 20

@@ -1,7 +1,7 @@
 import pytest
 
 from netmesh.addresses import Interface, InterfaceAddress, NetworkState
-from node.network.floating.interfaces import choose_interface
+from node.floating.interfaces import choose_interface
 
 WIFI, WIRED, DOCKER, VPN = 2, 3, 4, 5
 

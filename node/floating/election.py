@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from edge.services.floating_address import State, Status
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
 from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK, network_partition_state
-from node.network.floating.arp_table import ArpTable
-from node.network.floating.claims import Claim, Penalty, read_claims
+from node.floating.arp_table import ArpTable
+from node.floating.claims import Claim, Penalty, read_claims
 
 Action = Literal["assign", "release", "probe", "announce", "reset-clients"]
 

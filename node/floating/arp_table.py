@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct, field
 
-from node.network.floating.claims import Claim
+from node.floating.claims import Claim
 
 STRANGER_TIMEOUT = 10.0
 """Seconds of silence after which another machine no longer counts as using the address."""
