@@ -369,6 +369,12 @@ EXHAUSTIVE_PARTS = {
         integration("package_upgrades"),
         (*PACKAGES, "node/upgrade", "edge/ctl/upgrade"),
     ),
+    "package-address": Part(
+        15,
+        "the floating address after an upgrade from 0.3.0, and its rollback",
+        integration("package_address"),
+        ("node/network/floating", "node/network/dns", "node/systemd"),
+    ),
     "hub-upgrade": Part(
         15,
         "`edge-hub upgrade` under systemd",
@@ -433,6 +439,12 @@ EXHAUSTIVE_PARTS = {
     ),
     "stock-13-network": Part(
         25, "the same on Debian 13", stock(13, STOCK_NETWORK), (*NETWORK, "node/systemd")
+    ),
+    "stock-13-address": Part(
+        25,
+        "the floating address with systemd-networkd and NetworkManager on Debian 13",
+        stock(13, "floating_address"),
+        ("node/network/floating", "node/systemd"),
     ),
     "stock-12-shipping": Part(
         20,

@@ -53,4 +53,4 @@ def stock(release: int, wanted: str) -> tuple[str]:
 DEBIAN_SELECTIONS = {12: "bookworm", 13: "\"'not bookworm'\""}
 STOCK_SYSTEM = "apparmor compose hub sandbox uninstall"
 STOCK_NETWORK = "firewalls tunnel"
-STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} shipping soak"
+STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} floating_address shipping soak"

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from edge.install import apparmor, packages
+from edge.services.site_dns import PROCESS_NAME
 from node.network.wireguard import INTERFACE_PREFIX, OVERLAY_NETWORK
 from tests.support import debian
 from tests.support.debian import Disk, Machine
@@ -19,9 +20,9 @@ PREINSTALLED = (
     *("apparmor", "crun", "python3", "python3-venv"),
     *packages.DEVICE_PACKAGES,
     *packages.HUB_PACKAGES,
-    *("ufw", "firewalld", "wireguard-go"),
+    *("ufw", "firewalld", "wireguard-go", "network-manager"),
 )
-DISABLED = ("firewalld", "mosquitto")
+DISABLED = ("firewalld", "mosquitto", "NetworkManager")
 """Units that Debian enables when it installs their package. It leaves ufw inactive."""
 TIMEOUT = 600.0  # seconds; the guest is emulated
 POLL_INTERVAL = 2.0  # seconds; each poll takes processor time from the guest
@@ -122,6 +123,11 @@ class Device:
     def pid(self, container: str) -> str:
         """Return the ID of a container's first process."""
         return self.run(f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
+
+    def dns_servers(self) -> set[str]:
+        """Return the process IDs of Tutti's dnsmasq servers."""
+        paths = self.run(f"grep -szl '^{PROCESS_NAME}$' /proc/[0-9]*/cmdline || :")
+        return set(re.findall(r"\d+", paths))
 
     def shell(self, container: str, script: str, code: int = 0) -> str:
         """Run a shell script in a container."""

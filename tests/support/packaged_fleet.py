@@ -22,14 +22,18 @@ from tests.stock.device import Device
 from tests.support import debian, nspawn
 from tests.support.labs import ROOT, Lab, lab
 
-RELEASED = "ce474095"
 BUILD_RELEASED = """\
 import sys
 from pathlib import Path
 from edge.image.content import wheels
 from edge.image.package import build, debian
-build.make(debian.NODE, "amd64", wheels.build(Path.cwd(), Path(sys.argv[1])))
+build.{}(debian.{}, "amd64", wheels.{}(Path.cwd(), Path(sys.argv[1])))
 """
+RELEASES = {
+    "0.2.0": ("ce474095", BUILD_RELEASED.format("make", "NODE", "build")),
+    "0.3.0": ("d4bdac93", BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
+}
+"""Each release's commit, and the script that builds its package."""
 DAEMON = "node/daemon.py"
 FAULTS = {
     "crashes": {DAEMON: "raise SystemExit('this release crashes')"},
@@ -46,14 +50,15 @@ def build_package(folder: Path) -> Path:
     return build.build_deb(NODE_PACKAGE, "amd64", wheels.build_wheel(ROOT, folder))
 
 
-def released_package() -> Path:
-    """Return tutti-node 0.2.0, built once by its own code."""
-    cached = debian.CACHE / f"tutti-node-{RELEASED}.deb"
+def released_package(version: str = "0.2.0") -> Path:
+    """Return a released tutti-node, built once by its own code."""
+    commit, script = RELEASES[version]
+    cached = debian.CACHE / f"tutti-node-{commit}.deb"
     if not cached.exists():
         with tempfile.TemporaryDirectory() as name:
-            export = f"git -c 'safe.directory=*' -C {shlex.quote(str(ROOT))} archive {RELEASED}"
+            export = f"git -c 'safe.directory=*' -C {shlex.quote(str(ROOT))} archive {commit}"
             subprocess.run(("sh", "-ec", f"{export} | tar -x"), cwd=name, check=True)
-            subprocess.run((sys.executable, "-c", BUILD_RELEASED, name), cwd=name, check=True)
+            subprocess.run((sys.executable, "-c", script, name), cwd=name, check=True)
             debian.CACHE.mkdir(mode=0o700, exist_ok=True)
             Path(shutil.move(*Path(name).glob("*.deb"), f"{cached}.part")).replace(cached)
     return cached

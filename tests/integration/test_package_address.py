@@ -1,0 +1,132 @@
+"""The floating address on packaged devices that start at 0.3.0, whose unit forbids ARP.
+
+The tests share two devices under real systemd, and run in order.
+"""
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.integration.test_package_upgrades import BASE, Fleet, main_pid, start_trial
+from tests.stock.device import Device
+from tests.support import clients, floating_device, packaged_fleet
+from tests.support.firmware import SITE
+from tests.support.floating_device import (
+    has_raw_sockets,
+    is_served,
+    kernel_entries,
+    set_address,
+    wait_for_expiry,
+    wait_until_served,
+)
+from tests.support.packaged_fleet import apt_install, edit_package
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
+RECORD_ADDRESSES = "[Service]\nExecStop=+/bin/sh -c 'ip address >/root/addresses'\n"
+"""A drop-in that lists the addresses just before the daemon receives SIGTERM."""
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    folder = tmp_path_factory.mktemp("lab")
+    deb = packaged_fleet.build_package(folder).rename(folder / f"{BASE}.deb")
+    edit_package(deb, "arm64", architecture="arm64")  # no device installs it
+    with packaged_fleet.packaged_fleet(folder, 2) as (lab, devices):
+        for device in devices:
+            apt_install(device, packaged_fleet.released_package("0.3.0"))
+            device.join()
+        devices[0].deploy(floating_device.SHOP)
+        yield Fleet(lab, deb, *devices)
+
+
+def wait_for_roles(fleet: Fleet) -> tuple[Device, Device]:
+    """Return the holder and the standby."""
+
+    def find_roles() -> tuple[Device, Device] | None:
+        for holder, standby in (fleet.devices, fleet.devices[::-1]):
+            if (logged_state(holder), logged_state(standby)) == ("holding", "standby"):
+                return holder, standby
+        return None
+
+    return fleet.d1.wait(find_roles, "a holder and a standby", within=120)
+
+
+def logged_state(device: Device) -> str:
+    """Return the last state that the running daemon has logged. The hub's may be outdated."""
+    log = f"journalctl -b -o cat _PID={main_pid(device)}"
+    address = device.lab.layout.floating_address
+    return device.run(f"{log} | grep -Fw {address} | tail -n1 | grep -oE 'holding|standby' || :")
+
+
+def test_an_upgrade_delivers_the_unit(fleet: Fleet) -> None:
+    assert not has_raw_sockets(fleet.d1, main_pid(fleet.d1))
+    fleet.wait_for_updaters()
+    fleet.upgrade(edit_package(fleet.deb, "new"))
+    set_address(fleet.lab, fleet.lab.layout.floating_address)
+    assert is_served(fleet.lab)
+
+
+def test_a_daemon_restart_keeps_the_holder_and_loses_no_request(fleet: Fleet) -> None:
+    holder, standby = wait_for_roles(fleet)
+    with clients.load([fleet.lab.layout.floating_address]) as load:
+        holder.run("systemctl restart edge-node")
+        assert wait_for_roles(fleet) == (holder, standby)
+    assert load.answered
+    assert not load.refused, load
+
+
+def test_a_rollback_leaves_no_address_and_no_dns_server_behind(fleet: Fleet) -> None:
+    """The old daemon could not adopt a server that has more capabilities than itself."""
+    device = fleet.d1
+    others = device.dns_servers()
+    fleet.lab.edgectl("site", "dns", SITE, "--on")
+    device.wait(lambda: device.dns_servers() - others, "the DNS server of the LAN")
+    with fleet.undisturbed():
+        fleet.edgectl("undo", "--yes", "--timeout", "10m")
+        assert fleet.variants() == [BASE, BASE]
+        for each in fleet.devices:
+            assert not has_raw_sockets(each, main_pid(each))
+            wait_for_expiry(each)
+    fleet.lab.edgectl("site", "dns", SITE, "--off")
+    device.wait(lambda: len(device.dns_servers()) <= len(others), "the server stops", within=120)
+
+
+def test_the_old_updater_applies_the_unit_in_a_trial_and_rolls_it_back(fleet: Fleet) -> None:
+    start_trial(fleet, "trial")
+    wait_until_served(fleet.d1)
+    fleet.edgectl("abort", "--yes", "--timeout", "10m")
+    assert fleet.variants() == [BASE, BASE]
+    assert not has_raw_sockets(fleet.d1, main_pid(fleet.d1))
+    wait_for_expiry(fleet.d1)
+
+
+def test_apt_delivers_the_unit(fleet: Fleet) -> None:
+    for device in fleet.devices:
+        apt_install(device, fleet.deb)
+    wait_for_roles(fleet)
+    wait_until_served(fleet.d1)
+
+
+def test_the_address_moves_before_a_shutdown(fleet: Fleet) -> None:
+    holder, standby = wait_for_roles(fleet)
+    holder.run("mkdir -p /run/systemd/system/edge-node.service.d")
+    holder.write("/run/systemd/system/edge-node.service.d/record.conf", RECORD_ADDRESSES)
+    holder.run("systemctl enable --now edge-leave && systemctl --no-block start poweroff.target")
+    holder.machine.process.wait(timeout=300)
+    holder.machine.cut_power()
+    assert is_served(fleet.lab)
+    holder.machine.start()
+    addresses = holder.run("cat addresses")
+    assert f"{holder.address}/" in addresses
+    assert f"{fleet.lab.layout.floating_address}/" not in addresses
+    assert wait_for_roles(fleet) == (standby, holder)
+
+
+def test_uninstalling_leaves_no_address(fleet: Fleet) -> None:
+    holder, standby = wait_for_roles(fleet)
+    holder.run("apt-get remove -qy tutti-node")
+    wait_for_expiry(holder)
+    wait_until_served(standby)
+    assert kernel_entries(standby)
+    standby.run("edge-node uninstall --purge --yes")
+    wait_for_expiry(standby)
