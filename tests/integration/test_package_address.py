@@ -3,6 +3,7 @@
 The tests share two devices under real systemd, and run in order.
 """
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -43,19 +44,18 @@ def wait_for_roles(fleet: Fleet) -> tuple[Device, Device]:
     """Return the holder and the standby."""
 
     def find_roles() -> tuple[Device, Device] | None:
-        for holder, standby in (fleet.devices, fleet.devices[::-1]):
-            if (logged_state(holder), logged_state(standby)) == ("holding", "standby"):
-                return holder, standby
-        return None
+        roles = {local_state(each): each for each in fleet.devices}
+        is_settled = roles.keys() == {"holding", "standby"}
+        return (roles["holding"], roles["standby"]) if is_settled else None
 
     return fleet.d1.wait(find_roles, "a holder and a standby", within=120)
 
 
-def logged_state(device: Device) -> str:
-    """Return the last state that the running daemon has logged. The hub's may be outdated."""
-    log = f"journalctl -b -o cat _PID={main_pid(device)}"
-    address = device.lab.layout.floating_address
-    return device.run(f"{log} | grep -Fw {address} | tail -n1 | grep -oE 'holding|standby' || :")
+def local_state(device: Device) -> str:
+    """Return the state of the daemon that runs now. The hub may still have an earlier one."""
+    status = json.loads(device.run("edge-node status -o json 2>/dev/null || :") or "{}")
+    is_current = str(status.get("pid")) == main_pid(device)
+    return (status["floating_address"] or {}).get("state", "") if is_current else ""
 
 
 def test_an_upgrade_delivers_the_unit(fleet: Fleet) -> None:
