@@ -4,6 +4,7 @@ The tests share two devices under real systemd, and run in order.
 """
 
 import json
+import shutil
 from collections.abc import Iterator
 
 import pytest
@@ -34,6 +35,9 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     edit_package(deb, "arm64", architecture="arm64")  # no device installs it
     with packaged_fleet.packaged_fleet(folder, 2) as (lab, devices):
         for device in devices:
+            # A candidate needs its tunnel, and the host's kernel may lack WireGuard.
+            if program := shutil.which("wireguard-go"):
+                shutil.copy(program, device.machine.root / "usr/bin")
             apt_install(device, packaged_fleet.released_package("0.3.0"))
             device.join()
         devices[0].deploy(floating_device.SHOP)

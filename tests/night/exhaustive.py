@@ -373,7 +373,7 @@ EXHAUSTIVE_PARTS = {
         15,
         "the floating address after an upgrade from 0.3.0, and its rollback",
         integration("package_address"),
-        ("node/network/floating", "node/network/dns", "node/systemd"),
+        ("node/floating", "node/network/dns", "node/systemd"),
     ),
     "hub-upgrade": Part(
         15,
@@ -444,7 +444,7 @@ EXHAUSTIVE_PARTS = {
         25,
         "the floating address with systemd-networkd and NetworkManager on Debian 13",
         stock(13, "floating_address"),
-        ("node/network/floating", "node/systemd"),
+        ("node/floating", "node/systemd"),
     ),
     "stock-12-shipping": Part(
         20,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from edge.services.floating_address import State
-from node.network.floating.service import RESTART_LIFETIME
+from node.floating.service import RESTART_LIFETIME
 from tests.stock.device import Device
 from tests.support import floating_device
 from tests.support.firmware import SITE, members
