@@ -36,7 +36,7 @@ class State(StrEnum):
     """The detail is the error."""
 
 
-class Status(Struct, frozen=True):
+class AddressStatus(Struct, frozen=True):
     """One device's part in serving the address."""
 
     address: str
@@ -45,18 +45,18 @@ class Status(Struct, frozen=True):
     detail: str = ""
 
 
-def encode_status(status: Status) -> str:
+def encode_status(status: AddressStatus) -> str:
     """Return the feature with which a device reports its status."""
     return f"{FEATURE_PREFIX}{status.address}/{status.state}/{status.detail[:DETAIL_LENGTH_MAX]}"
 
 
-def reported_status(features: Iterable[str]) -> Status | None:
+def reported_status(features: Iterable[str]) -> AddressStatus | None:
     """Return the status among a device's features; None if it has no floating address."""
     for feature in features:
         if feature.startswith(FEATURE_PREFIX):
             address, _, rest = feature.removeprefix(FEATURE_PREFIX).partition("/")
             state, _, detail = rest.partition("/")
-            return Status(address, state, detail)
+            return AddressStatus(address, state, detail)
     return None
 
 

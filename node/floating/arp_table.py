@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct, field
 
-from node.floating.claims import Claim
+from node.floating.claims import AddressClaim
 
 STRANGER_TIMEOUT = 10.0
 """Seconds of silence after which another machine no longer counts as using the address."""
@@ -26,7 +26,7 @@ class ArpTable(Struct):
     def update(
         self,
         senders: Iterable[bytes],
-        claims: Mapping[str, Claim],
+        claims: Mapping[str, AddressClaim],
         members: Collection[str],
         now: float,
     ) -> None:

@@ -21,7 +21,7 @@ class Penalty(IntEnum):
     LEAVING = 3
 
 
-class Claim(Struct, frozen=True, array_like=True):
+class AddressClaim(Struct, frozen=True, array_like=True):
     """The gossip entry of a device that can hold the address."""
 
     address: str
@@ -43,12 +43,12 @@ class Claim(Struct, frozen=True, array_like=True):
         return self.weakness, self.is_wireless, rendezvous_hash(self.address, device)
 
 
-def read_claims(view: MeshView, address: str) -> dict[str, Claim]:
+def read_claims(view: MeshView, address: str) -> dict[str, AddressClaim]:
     """Return the claims of all neighbours, including dead ones, by device ID."""
     claims = {}
     for device in view.peers:
         body = view.gossip_body(device, GOSSIP_KEY)
-        claim = decoding.try_decode(body, Claim, codec=decoding.MSGPACK)
+        claim = decoding.try_decode(body, AddressClaim, codec=decoding.MSGPACK)
         if claim and claim.address == address:
             claims[device] = claim
     return claims

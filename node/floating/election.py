@@ -11,11 +11,11 @@ from typing import Literal
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.services.floating_address import State, Status
+from edge.services.floating_address import AddressStatus, State
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
 from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK, network_partition_state
 from node.floating.arp_table import ArpTable
-from node.floating.claims import Claim, Penalty, read_claims
+from node.floating.claims import AddressClaim, Penalty, read_claims
 
 Action = Literal["assign", "release", "probe", "announce", "reset-clients"]
 
@@ -53,13 +53,13 @@ class ElectionInput(Struct, frozen=True, kw_only=True):
 
     now: float
     view: MeshView
-    candidacy: Claim
+    candidacy: AddressClaim
     """This device's claim, without the fields that the election sets."""
     is_assigned: bool
     """Whether the kernel has the address."""
     senders: frozenset[bytes]
     """The MAC addresses that have used the address since the last step."""
-    obstacle: Status | None
+    obstacle: AddressStatus | None
     """Why this device is not a candidate."""
 
 
@@ -69,13 +69,13 @@ class Election(Struct, kw_only=True):
     me: str
     holds: bool = False
     """It starts as True if the previous daemon has left the address assigned."""
-    claim: Claim | None = None
+    claim: AddressClaim | None = None
     """The entry to gossip."""
-    status: Status | None = None
+    status: AddressStatus | None = None
     due_at: float = inf
     """When the next step is due if no input changes."""
-    live_claims: dict[str, Claim] = field(default_factory=dict)
-    _claims: dict[str, Claim] = field(default_factory=dict)
+    live_claims: dict[str, AddressClaim] = field(default_factory=dict)
+    _claims: dict[str, AddressClaim] = field(default_factory=dict)
     _arp: ArpTable = field(default_factory=ArpTable)
     _actions: list[Action] = field(default_factory=list)
     _candidate_since: float = inf
@@ -119,14 +119,14 @@ class Election(Struct, kw_only=True):
         self.status = self._describe(own.address, inputs.now)
         return self._actions
 
-    def resign(self, obstacle: Status) -> None:
+    def resign(self, obstacle: AddressStatus) -> None:
         """Stop being the holder and a candidate."""
         self._release()
         self._candidate_since = inf
         self.claim = None
         self.status = obstacle
 
-    def _observe(self, inputs: ElectionInput) -> Claim:
+    def _observe(self, inputs: ElectionInput) -> AddressClaim:
         """Read the gossip and the ARP packets; return this device's claim."""
         peers = inputs.view.peers
         self._claims = read_claims(inputs.view, inputs.candidacy.address)
@@ -138,15 +138,15 @@ class Election(Struct, kw_only=True):
         was_minority = inputs.now - self._minority_at < MINORITY_MEMORY
         return replace(inputs.candidacy, was_minority=was_minority)
 
-    def _describe(self, address: str, now: float) -> Status:
+    def _describe(self, address: str, now: float) -> AddressStatus:
         mac = self._arp.conflicting_mac(now)
         if self.holds:
-            return Status(address, State.HOLDING, mac)
+            return AddressStatus(address, State.HOLDING, mac)
         if mac and not self.is_held_by_neighbour:
-            return Status(address, State.CONFLICT, mac)
-        return Status(address, State.STANDBY)
+            return AddressStatus(address, State.CONFLICT, mac)
+        return AddressStatus(address, State.STANDBY)
 
-    def _stand_by(self, own: Claim, inputs: ElectionInput) -> None:
+    def _stand_by(self, own: AddressClaim, inputs: ElectionInput) -> None:
         now = inputs.now
         own_key = own.rank_key(self.me)
         waiting = {d: e for d, e in self.live_claims.items() if not e.holds}
@@ -204,7 +204,7 @@ class Election(Struct, kw_only=True):
         else:
             self._try_to_take(AFTER_LOST_HOLDER, now, now)
 
-    def _keep(self, own: Claim, inputs: ElectionInput) -> None:
+    def _keep(self, own: AddressClaim, inputs: ElectionInput) -> None:
         now = inputs.now
         answering = {d for d, at in self._arp.neighbours.items() if now - at < ANSWER_LIFETIME}
         claiming = {device for device, claim in self.live_claims.items() if claim.holds}

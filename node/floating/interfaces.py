@@ -5,7 +5,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from msgspec import Struct
 
-from edge.services.floating_address import State, Status
+from edge.services.floating_address import AddressStatus, State
 from netmesh.addresses import NetworkState, external_addresses
 from node.floating.claims import MACS_MAX
 
@@ -16,7 +16,7 @@ class Attachment(Struct, frozen=True, kw_only=True):
     index: int = 0
     macs: tuple[bytes, ...] = ()
     is_wireless: bool = False
-    obstacle: Status | None = None
+    obstacle: AddressStatus | None = None
 
 
 def choose_interface(address: str, state: NetworkState, wireless: Collection[int]) -> Attachment:
@@ -34,10 +34,10 @@ def choose_interface(address: str, state: NetworkState, wireless: Collection[int
     for _, subnet in subnets:
         reserved |= {str(subnet.network_address), str(subnet.broadcast_address)}
     if address in reserved:
-        return Attachment(obstacle=Status(address, State.RESERVED, listed))
+        return Attachment(obstacle=AddressStatus(address, State.RESERVED, listed))
     matching = [index for index, subnet in subnets if wanted in subnet]
     if not matching:
-        return Attachment(obstacle=Status(address, State.NO_SUBNET, listed))
+        return Attachment(obstacle=AddressStatus(address, State.NO_SUBNET, listed))
     best = min(matching, key=lambda index: (index in wireless, index))
     addressed = [index for index, _ in subnets]
     physical = [index for index, each in connected.items() if not each.kind]

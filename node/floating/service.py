@@ -10,11 +10,11 @@ import msgspec
 from edge.async_events import wait_for_event
 from edge.errors import EdgeError
 from edge.services import firewalls, floating_address
-from edge.services.floating_address import State, Status
+from edge.services.floating_address import AddressStatus, State
 from node.failover.service import FailoverService
 from node.failover.update_permits import GossipPublisher
 from node.floating import claims, clients
-from node.floating.claims import Claim, Penalty
+from node.floating.claims import AddressClaim, Penalty
 from node.floating.election import LIFETIME, Action, Election, ElectionInput
 from node.floating.lan import Lan
 from node.lazy_service import OptionalService
@@ -40,7 +40,7 @@ class FloatingAddressService(OptionalService):
         network: NetworkManager,
         create_lan: Callable[[Callable[[], None]], Lan] = Lan,
     ) -> None:
-        self.status: Status | None = None
+        self.status: AddressStatus | None = None
         self._failover = failover
         self._agent = failover.agent
         self._network = network
@@ -113,7 +113,7 @@ class FloatingAddressService(OptionalService):
                 self._perform(action)
         except OSError as error:
             state = State.NO_PERMISSION if error.errno in FORBIDDEN_BY_UNIT else State.FAILED
-            self._election.resign(Status(self._address, state, str(error)))
+            self._election.resign(AddressStatus(self._address, state, str(error)))
             self._lan.detach()
             return STEP_INTERVAL_MAX
         if inputs.obstacle and inputs.obstacle.state == State.STARTING:
@@ -129,12 +129,12 @@ class FloatingAddressService(OptionalService):
         state = self._find_obstacle()
         # Such a holder keeps the address for now. A broken tunnel may be the fault of its far end.
         is_tolerated = self._election.holds and state in {State.STARTING, State.NO_TUNNEL}
-        obstacle = Status(self._address, state) if state and not is_tolerated else None
+        obstacle = AddressStatus(self._address, state) if state and not is_tolerated else None
         penalty = Penalty.LEAVING if state == State.NO_TUNNEL else self._penalty()
         return ElectionInput(
             now=now,
             view=self._failover.mesh.view,
-            candidacy=Claim(
+            candidacy=AddressClaim(
                 self._address, attachment.macs, penalty=penalty, is_wireless=attachment.is_wireless
             ),
             is_assigned=self._lan.is_assigned,
@@ -175,7 +175,7 @@ class FloatingAddressService(OptionalService):
             case "reset-clients":
                 self._reset_due.set()
 
-    def _report(self, status: Status | None) -> None:
+    def _report(self, status: AddressStatus | None) -> None:
         if status == self.status:
             return
         self.status = status

@@ -440,6 +440,12 @@ EXHAUSTIVE_PARTS = {
     "stock-13-network": Part(
         25, "the same on Debian 13", stock(13, STOCK_NETWORK), (*NETWORK, "node/systemd")
     ),
+    "stock-12-address": Part(
+        25,
+        "the floating address with systemd-networkd and NetworkManager on Debian 12",
+        stock(12, "floating_address"),
+        ("node/floating", "node/systemd"),
+    ),
     "stock-13-address": Part(
         25,
         "the floating address with systemd-networkd and NetworkManager on Debian 13",

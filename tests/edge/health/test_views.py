@@ -15,7 +15,7 @@ from edge.documents.upgrades import UpgradeStatus
 from edge.health import Kind
 from edge.model import MIB, DeviceProblem, Run
 from edge.model.jobs import JobStatus
-from edge.services.floating_address import Status, encode_status
+from edge.services.floating_address import AddressStatus, encode_status
 from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
@@ -102,7 +102,7 @@ def floating(*states, detail=""):
     network = builders.site_network()
     state = hub(signed(network))
     for device, role in zip((N1, N2), states, strict=True):
-        feature = encode_status(Status(network.address, role, detail))
+        feature = encode_status(AddressStatus(network.address, role, detail))
         capabilities = schemas.encode_capabilities(schemas.newest_schema(), "", [feature])
         state.reports[device.id] = received_report(device, schemas=capabilities)
     return state

@@ -45,7 +45,9 @@ def test_full_list_replaces_a_closed_connection_in_one_entry():
 
 
 def test_largest_claim_fits_and_counts_only_for_its_address():
-    claim = claims.Claim(ADDRESS, (bytes(6),) * claims.MACS_MAX, penalty=claims.Penalty.LEAVING)
+    claim = claims.AddressClaim(
+        ADDRESS, (bytes(6),) * claims.MACS_MAX, penalty=claims.Penalty.LEAVING
+    )
     view = view_with({claims.GOSSIP_KEY: msgspec.msgpack.encode(claim)})
     assert claims.read_claims(view, ADDRESS) == {"d": claim}
     assert not claims.read_claims(view, "192.168.100.251")

@@ -10,7 +10,7 @@ from edge.ctl.apply import folder
 from edge.ctl.hub.api import HubClient
 from edge.documents import SiteNetwork, schemas
 from edge.model import Held, Port
-from edge.services.floating_address import Status, encode_status
+from edge.services.floating_address import AddressStatus, encode_status
 from tests.support import builders, scripted_site
 
 pytestmark = pytest.mark.slow
@@ -46,7 +46,7 @@ def answer(site, *states, detail=""):
         held = Held(stream=document.stream, version=document.version, digest=digest)
         for number, state in enumerate(states, 1):
             site.features = (
-                [encode_status(Status(document.address, state, detail))] if state else []
+                [encode_status(AddressStatus(document.address, state, detail))] if state else []
             )
             site.report(f"n{number}", held=(held,))
 

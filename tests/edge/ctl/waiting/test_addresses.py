@@ -4,7 +4,7 @@ import pytest
 
 from edge.api.nodes import NodeRow
 from edge.ctl.waiting import addresses
-from edge.services.floating_address import Status, encode_status
+from edge.services.floating_address import AddressStatus, encode_status
 from tests.support import builders
 
 NEW = "192.168.1.250"
@@ -14,7 +14,7 @@ DEAD = {"state": "dead", "reporting": False}
 
 
 def device(role="", address=NEW, version=2, detail="", **changes):
-    features = (encode_status(Status(address, role, detail)),) if role else ()
+    features = (encode_status(AddressStatus(address, role, detail)),) if role else ()
     held = {"network/home": version}
     return {"state": "ready", "schema": 12, "features": features, "held": held, **changes}
 
