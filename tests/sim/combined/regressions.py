@@ -53,6 +53,10 @@ class RegressionMonitor:
         if len(bad) == 1 and facts.workload(bad[0]).env[FAULT_VARIABLE] == "crash":
             return None
         has_failed = any(e.is_running or e.was_stopped or e.exit_code is not None for e in bad)
+        rollout = newest.rollout
+        is_blue_green = rollout is not None and rollout.strategy == "blue-green"
+        if has_failed and is_blue_green and rollout.on_failure == "pause":
+            return None  # it is not rolled back, so a replica that moves runs both revisions
         revision = facts.fallback(newest) if has_failed else newest
         if revision is None or (revision is newest and not self._has_finished_jobs(newest, since)):
             return None
