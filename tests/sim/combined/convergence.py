@@ -167,7 +167,7 @@ def _placement_causes(
         if not candidates or any(e.slot == slot and e.node in outdated for e in facts.running()):
             yield Cause.NO_SECRET
     holders = set[str]().union(*(facts.data_holders(revision.name, each) for each in group))
-    has_moved = facts.has_changed_owner(revision.name)
+    has_moved = any(each.term > 1 for each in facts.runs(revision.name))
     if has_moved and not holders and any(each.replicate for each in group):
         yield Cause.NO_DATA
     for holder in holders:

@@ -68,13 +68,6 @@ class Facts:
     def runs(self, deployment: str) -> list[ContainerRun]:
         return [e for e in self.simulation.container_runs if deployment_of(e.slot) == deployment]
 
-    def has_changed_owner(self, deployment: str) -> bool:
-        """Return whether a replica is past its first term, even if it has not started in it."""
-        daemons = filter(None, (each.daemon for each in self.simulation.nodes.values()))
-        places = (place for each in daemons for place in each.agent.assigned.values())
-        own = (place for place in places if place.deployment == deployment)
-        return any(each.term > 1 for each in (*own, *self.runs(deployment)))
-
     def running(self) -> list[ContainerRun]:
         return [each for each in self.simulation.container_runs if each.is_running]
 
