@@ -1,4 +1,4 @@
-"""Tells a replica's earlier owners that an operator has drained a later one.
+"""Notifies a replica's earlier owners that an operator has drained a later one.
 
 The drain may move the replica to another site. An earlier owner that returns then sees no claim to
 yield to, and would refuse the removal, for which the hub alone is no authority.
