@@ -40,6 +40,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether any of its services is assigned here; for a unit of jobs, any job."""
     is_fully_assigned: bool = False
     term: int = 0
+    has_moved: bool = False
+    """Whether a replica that uses the data is past its first term, so that data may exist."""
     is_running: bool = False
     """Whether a container uses the data."""
     is_stopped: bool = False

@@ -181,6 +181,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
+            has_moved=any(places[e].term > 1 for e in slots if e in places and spec.uses_data(e)),
             is_running=any(spec.uses_data(each.slot) for each in running),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),

@@ -238,7 +238,7 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
     if not inputs.has_awaited_site or local.has_volumes is None:
         return UnitDecision(wait=CHECKING)
     is_complete = local.has_volumes and not local.missing_volumes
-    if not is_known and (is_complete or local.term <= 1):
+    if not is_known and (is_complete or not local.has_moved):
         return RecordChange(new_primary(inputs))
     return waiting.wait_for_data(inputs, original)
 

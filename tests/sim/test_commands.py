@@ -220,3 +220,11 @@ def test_uncordon_during_a_move_to_another_site_leaves_one_replica(world) -> Non
     assert run(world.run(20), "node drain n1") == ExitCode.OK
     assert run(world.run_for(1), "node uncordon n1") == ExitCode.OK
     assert sum(each.is_running for each in world.run_for(30).container_runs) == 1
+
+
+def test_new_volume_is_created_although_replicas_without_volumes_have_moved(world) -> None:
+    api = SERVICE | {"replicas": 3}
+    db = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    assert deploy(world, {"api": api}) == ExitCode.OK
+    assert run(world, "delete shop --yes") == ExitCode.OK
+    assert deploy(world, {"api": api, "db": db}, together=True) == ExitCode.OK
