@@ -9,7 +9,7 @@ from edge.api.nodes import NodeRow
 from edge.documents import SiteNetwork
 from edge.health.problems import Kind, Problem, Severity, site_subject
 from edge.health.rows import FleetRows
-from edge.services.floating_address import State, reported_status
+from edge.services.floating_address import AddressStatus, State, reported_status
 from edge.text_utils import join_truncated
 
 ADDRESS_SCHEMA = 12  # `SiteNetwork`
@@ -111,6 +111,12 @@ def unavailable_state(row: NodeRow) -> str:
     if row.state == "dead" or (row.state == "leaving" and not row.reporting):
         return "down"
     return "" if row.reporting else "offline"
+
+
+def holder_status(row: NodeRow) -> AddressStatus | None:
+    """Return the status of a connected device that holds an address."""
+    status = None if unavailable_state(row) else reported_status(row.features)
+    return status if status and status.state == State.HOLDING else None
 
 
 def _role(row: NodeRow, address: str) -> DeviceRole:

@@ -4,11 +4,13 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
 from edge.api.audit import AuditPage
 from edge.errors import StoreError
+from edge.health.addresses import ADDRESS_SCHEMA
 from edge.names import Counter, is_name
 from edge.units import HOUR
 from hub.api import requests
@@ -31,6 +33,7 @@ class AuditRoutes:
         parameters=[
             query_param("after", Counter, "only entries after this ID"),
             query_param("deployment", str, "only entries of this deployment"),
+            query_param("schema", Counter, "the client's schema version; default: 11"),
         ],
     )
     async def list(self, request: Request) -> Response:
@@ -39,6 +42,12 @@ class AuditRoutes:
         if deployment and not is_name(deployment):
             raise requests.malformed_request_error(f"{deployment[:63]!r} is not a deployment name")
         items = await self.database.read_audit_log(after, deployment)
+        if requests.get_int_query_param(request, "schema", ADDRESS_SCHEMA - 1) < ADDRESS_SCHEMA:
+            # Such a client would report the unknown kind of document as tampering.
+            items = tuple(
+                replace(each, envelope="") if each.stream.startswith("network/") else each
+                for each in items
+            )
         return requests.as_json(AuditPage(items=items))
 
     async def maintain(self, days: float, log: Callable[[str], None]) -> None:

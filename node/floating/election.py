@@ -46,6 +46,8 @@ ANNOUNCE_INTERVAL = 30.0
 MINORITY_MEMORY = 10.0
 STALE_CLAIM_PERIOD = 3.0
 """Seconds after the end of a network split in which a rival's claim may be outdated."""
+RECHECK_PERIOD = 10.0
+"""Seconds in which a device that has probed in isolation still yields to another machine."""
 
 
 class ElectionInput(Struct, frozen=True, kw_only=True):
@@ -83,6 +85,11 @@ class Election(Struct, kw_only=True):
     _outranked_since: float = inf
     _restoring_since: float = inf
     """When this holder found that the address was deleted, or had expired."""
+    _rejoined_at: float = NEVER_TIMESTAMP
+    """When this first holder met a neighbour, if it took the address without one; inf until then.
+
+    A stalled link, or a switch port that is still blocked, loses all probes.
+    """
     _unanswered: int = 0
     _probed_at: float = NEVER_TIMESTAMP
     _renewed_at: float = NEVER_TIMESTAMP
@@ -99,6 +106,10 @@ class Election(Struct, kw_only=True):
     @property
     def is_held_by_neighbour(self) -> bool:
         return any(each.holds for each in self.live_claims.values())
+
+    @property
+    def _had_holder(self) -> bool:
+        return any(each.holds for each in self._claims.values())
 
     def step(self, inputs: ElectionInput) -> list[Action]:
         """Update `claim`, `status` and `due_at`, and return the actions to perform in order."""
@@ -133,6 +144,11 @@ class Election(Struct, kw_only=True):
         self.live_claims = {d: e for d, e in self._claims.items() if peers[d].is_reachable}
         senders = sorted(inputs.senders.difference(inputs.candidacy.macs))
         self._arp.update(senders, self._claims, peers, inputs.now)
+        is_alone = not any(_is_on_lan(peers[each]) for each in self.live_claims)
+        if not self.holds:
+            self._rejoined_at = inf if is_alone and not self._had_holder else NEVER_TIMESTAMP
+        elif not is_alone:
+            self._rejoined_at = min(self._rejoined_at, inputs.now)
         if self.holds and network_partition_state(inputs.view) == "held":
             self._minority_at = inputs.now
         was_minority = inputs.now - self._minority_at < MINORITY_MEMORY
@@ -166,8 +182,8 @@ class Election(Struct, kw_only=True):
             # The first delay lets new candidates hear of each other.
             start = max(self._vacant_since, self._candidate_since + TAKEOVER_DELAY_PER_RANK)
             start = max(start, answered_at + FAST_PROBE_INTERVAL) + rank * TAKEOVER_DELAY_PER_RANK
-            had_holder = any(each.holds for each in self._claims.values())
-            self._try_to_take(AFTER_LOST_HOLDER if had_holder else WITHOUT_KNOWN_HOLDER, start, now)
+            series = AFTER_LOST_HOLDER if self._had_holder else WITHOUT_KNOWN_HOLDER
+            self._try_to_take(series, start, now)
         elif all(_is_on_lan(inputs.view.peers[each]) for each in holders):
             start = max(answered_at, self._candidate_since) + (rank + 1) * HOLDER_CHECK_INTERVAL
             self._try_to_take(AGAINST_LIVE_HOLDER, start, now)
@@ -208,12 +224,15 @@ class Election(Struct, kw_only=True):
         now = inputs.now
         answering = {d for d, at in self._arp.neighbours.items() if now - at < ANSWER_LIFETIME}
         claiming = {device for device, claim in self.live_claims.items() if claim.holds}
-        distant = {each for each in claiming if not _is_on_lan(inputs.view.peers[each])}
-        rivals = {d: e for d, e in self._claims.items() if d in answering or d in distant}
+        # A holder that does not answer ARP cannot serve this device's clients.
+        rivals = {d: e for d, e in self._claims.items() if d in answering}
         is_outranked = any(e.rank_key(d) < own.rank_key(self.me) for d, e in rivals.items())
         self._outranked_since = min(self._outranked_since, now) if is_outranked else inf
-        is_weaker = any(rivals[each].weakness < own.weakness for each in answering & rivals.keys())
-        if is_weaker or now - self._outranked_since >= STALE_CLAIM_PERIOD:
+        is_weaker = any(each.weakness < own.weakness for each in rivals.values())
+        is_rechecking = 0 <= now - self._rejoined_at < RECHECK_PERIOD
+        has_missed_user = is_rechecking and bool(self._arp.strangers)
+        is_in_use = has_missed_user and self._arp.conflicting_mac(now)
+        if is_weaker or is_in_use or now - self._outranked_since >= STALE_CLAIM_PERIOD:
             self._release()
             return
         if now >= self._renewed_at + RENEW_INTERVAL:
@@ -223,11 +242,11 @@ class Election(Struct, kw_only=True):
         if self._announced_for != (self.live_claims, answering):  # a rival may have drawn clients
             self._announced_for = (self.live_claims, answering)
             self._announce_times = [now + delay for delay in ANNOUNCE_DELAYS]
-        if not is_outranked:
+        if not (is_outranked or has_missed_user):
             self._announce_if_due(now)
         if rivals or self._announce_times:
             self._probe_every(FAST_PROBE_INTERVAL, now)
-        elif own.was_minority or claiming or self._arp.strangers:
+        elif own.was_minority or claiming or is_rechecking or self._arp.strangers:
             self._probe_every(SLOW_PROBE_INTERVAL, now)
         else:
             self._probe_every(ANNOUNCE_INTERVAL, now)

@@ -34,6 +34,8 @@ class Lan:
         if not self._is_outdated:
             return self._attachment
         state = netlink.read_network_state()
+        if not state.interfaces and self._arp:  # netlink failed, which is no reason to release
+            return self._attachment
         names = dict(socket.if_nameindex())
         wireless = {i for i, name in names.items() if (SYS_NET / name / "phy80211").exists()}
         attachment = choose_interface(address, state, wireless)

@@ -4,6 +4,7 @@ import asyncio
 import errno
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 
 import msgspec
 
@@ -23,6 +24,8 @@ from node.network.manager import NetworkManager
 
 RESTART_LIFETIME = 20
 """Seconds for which the address outlives a daemon that was asked to stop."""
+STARTUP_TIMEOUT = 20.0
+"""Seconds after which a holder that has not loaded its nftables table hands the address over."""
 STARTUP_POLL_INTERVAL = 0.25
 STEP_INTERVAL_MAX = 5.0
 CLIENT_LIST_INTERVAL = 9.0
@@ -50,6 +53,7 @@ class FloatingAddressService(OptionalService):
         self._election = Election(me=self._agent.ledger.me)
         self._timer: asyncio.TimerHandle | None = None
         self._is_stopped = False
+        self._starting_since = inf
         self._claim = GossipPublisher(failover.mesh, {claims.GOSSIP_KEY: b"the previous daemon's"})
         self._client_entries = GossipPublisher(failover.mesh)
         self._clients = clients.ClientList()
@@ -127,10 +131,13 @@ class FloatingAddressService(OptionalService):
             if self._lan.is_assigned:
                 self._served_address = self._address
         state = self._find_obstacle()
-        # Such a holder keeps the address for now. A broken tunnel may be the fault of its far end.
-        is_tolerated = self._election.holds and state in {State.STARTING, State.NO_TUNNEL}
+        # Such a holder serves until it has a successor: its previous table may still forward, and
+        # a broken tunnel may be the fault of its far end.
+        is_tolerated = self._election.holds and state != State.REVOKED
         obstacle = AddressStatus(self._address, state) if state and not is_tolerated else None
-        penalty = Penalty.LEAVING if state == State.NO_TUNNEL else self._penalty()
+        self._starting_since = min(self._starting_since, now) if state == State.STARTING else inf
+        is_starting = 0 <= now - self._starting_since < STARTUP_TIMEOUT
+        penalty = Penalty.LEAVING if state and not is_starting else self._penalty()
         return ElectionInput(
             now=now,
             view=self._failover.mesh.view,

@@ -315,18 +315,20 @@ def lan_dns_records(
 ) -> LanDnsRecords | None:
     """Return the DNS records for the LAN, or None if no operator has enabled them.
 
-    They cover the site-wide ports, so each name resolves to the ``floating`` address, or else to
-    every online device that serves the port.
+    They cover the site-wide ports, so each name resolves to every online device that serves the
+    port. If all of them do, it resolves to the ``floating`` address, which any of them may hold.
     """
     site = ledger.site_of(ledger.me)
     settings = ledger.newest(SiteSettings).get(site)
     if settings is None or not settings.dns:
         return None
     records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
+    online_count = 0
     for member in ledger.plan_members:
         is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue
+        online_count += 1
         peer = view.peers.get(member.device)
         actual = own_addresses() if member.device == ledger.me else ()
         if peer and peer.address and not peer.has_hub:  # so the plan cannot follow its address
@@ -336,7 +338,10 @@ def lan_dns_records(
             name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
             addresses = records[name][0] if name in records else ()
             services = tuple(f"_{port.host}._{port.protocol}" for port in ports)
-            records[name] = ((floating,) if floating else (*addresses, address), services)
+            records[name] = ((*addresses, address), services)
+    for name, (addresses, services) in records.items():
+        if floating and len(addresses) == online_count:
+            records[name] = ((floating,), services)
     return dict(sorted(records.items()))
 
 

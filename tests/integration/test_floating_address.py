@@ -134,8 +134,12 @@ def test_unusable_addresses_are_refused_and_the_old_one_returns(site):
 
 def test_address_has_moved_when_a_drain_or_leave_returns(site):
     drained = site.holder()
-    site.lab.edgectl("node", "drain", drained, "--wait")
-    (successor,) = site.holders()
+    with site.connect() as connection:
+        time.sleep(LISTED_AFTER)
+        site.lab.edgectl("node", "drain", drained, "--wait")
+        (successor,) = site.holders()
+        with suppress(ConnectionResetError):  # or the replica has closed it; it must not hang
+            assert not connection.recv(1)
     assert successor != drained
     site.lab.edgectl("node", "uncordon", drained)
     site.lab.run(successor, "edge-node leave")
@@ -165,6 +169,8 @@ def test_frozen_daemon_loses_the_address(site):
 def test_idle_client_is_reset_and_served_again_without_the_hub(site):
     holder = site.holder()
     with site.connect() as connection:
+        manual_node.end_daemon(site.lab, holder)  # the next daemon must list the connection
+        site.lab.lab("start", holder)
         site.lab.cut_hub_and_broker()
         time.sleep(LISTED_AFTER)
         site.lab.lab("cut", holder)
@@ -184,3 +190,11 @@ def test_address_returns_after_a_power_cut_without_the_hub(site):
             site.lab.lab(verb, node)
     site.connect().close()
     assert site.holder()
+
+
+def test_revoked_holder_gives_the_address_up(site):
+    revoked = site.holder()
+    site.lab.edgectl("node", "revoke", revoked, "--yes")
+    wait(lambda: site.holders() not in ([], [revoked]), "a successor", within=90)
+    assert site.holder() != revoked
+    site.connect().close()

@@ -98,7 +98,9 @@ def test_a_rollback_leaves_no_address_and_no_dns_server_behind(fleet: Fleet) -> 
 def test_the_old_updater_applies_the_unit_in_a_trial_and_rolls_it_back(fleet: Fleet) -> None:
     start_trial(fleet, "trial")
     wait_until_served(fleet.d1)
-    fleet.edgectl("abort", "--yes", "--timeout", "10m")
+    fleet.edgectl("pause")  # so that no second attempt follows
+    fleet.d1.run("systemctl kill --signal=KILL edge-upgrade.service")
+    fleet.edgectl("abort", "--yes", "--timeout", "3m")
     assert fleet.variants() == [BASE, BASE]
     assert not has_raw_sockets(fleet.d1, main_pid(fleet.d1))
     wait_for_expiry(fleet.d1)

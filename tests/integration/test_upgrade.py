@@ -337,6 +337,7 @@ def test_a_floating_address_works_in_a_mixed_fleet(mixed: Mixed):
     mixed.before("site", "dns", "lab", "--on")
     mixed.before("deploy", lab.manifest("web", changed(2)), "--yes")
     mixed.before("doctor")
+    mixed.before("audit")
     assert address in lab.edgectl("audit").stdout
     mixed.upgrade("n2")
     wait_for_states("holding", "standby", "too-old")

@@ -1,6 +1,8 @@
 """The floating address in the simulator, one fault at a time."""
 
+from functools import partial
 from math import inf
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +12,7 @@ from edge.sim.network import LinkQuality
 from edge.sim.scenario.generators import fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from node.reboot.coordinator import Coordinator
 from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site
 
 
@@ -117,6 +120,52 @@ def test_address_of_another_machine_is_taken_only_after_it_has_left():
     reported = {(each.state, each.detail) for each in site.reported().values()}
     assert reported == {("conflict", tablet.mac.hex(":"))}
     assert len(site.watch(8)[-1]) == 1
+
+
+def test_device_that_probed_on_a_stalled_link_returns_the_address_of_another_machine():
+    site = new_site(2)
+    site.add_machine("tablet").expiry[ADDRESS] = inf
+    site.set_address(ADDRESS)
+    site.watch(3)
+    links = isolate(site, "n1", network.BROKER, "tablet", "client")
+    assert site.watch(18)[-1] == {"n1"}
+    site.simulation.network.restore_links(links)
+    assert site.watch(15) == [{"n1"}, set()]
+    assert ADDRESS not in site.client.arp_cache
+
+
+def test_holder_does_not_yield_to_one_that_reaches_only_the_broker():
+    site, first = serving_site(2)
+    isolate(site, first.name, network.BROKER)
+    assert site.watch(5)[-1] == set(site.nodes)
+    site.simulation.network.restore_links(network.links_of_host(first.name, [network.BROKER]))
+    assert site.watch(30) == [set(site.nodes)]
+
+
+def test_holder_that_never_finishes_starting_hands_over(monkeypatch):
+    site, holder = serving_site(2)
+    unloaded = SimpleNamespace(**vars(holder.daemon.network) | {"is_loaded": False})
+    monkeypatch.setattr(holder.daemon.services.floating_address.loaded, "_network", unloaded)
+    history = site.watch(30)
+    assert history[-1] == site.nodes.keys() - {holder.name}
+    assert all(history)
+
+
+def test_address_moves_before_a_reboot():
+    site, holder = serving_site(2)
+    site.watch(15)
+    coordinator = Coordinator(failover=holder.daemon.failover, prober=None, purpose="reboot")
+    blocker = holder.daemon.thread.spawn(partial(coordinator.begin, reboots=True, seconds=60))
+    while not blocker.done():
+        assert all(site.watch(0.01, interval=0.002))
+    assert not blocker.result()
+    assert site.holders() == site.nodes.keys() - {holder.name}
+
+
+def test_last_device_keeps_the_address_if_a_table_update_fails():
+    site, holder = serving_site(1)
+    holder.daemon.thread.after(0, lambda: holder.daemon.agent.problems.report("nftables", "", ""))
+    assert site.watch(12) == [{holder.name}]
 
 
 def test_holder_keeps_the_address_and_reports_a_later_stranger():

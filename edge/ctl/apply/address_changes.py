@@ -23,7 +23,8 @@ class AddressChange(Struct, frozen=True):
     """The settings that a site should have. They need a signature only if they are new."""
 
     network: SiteNetwork
-    previous_address: str
+    previous_address: str | None
+    """None if the hub lacks the newest setting, which then cannot be restored."""
     is_new: bool
 
 
@@ -37,9 +38,10 @@ def plan_changes(fleet: Fleet, wanted: Mapping[str, str]) -> tuple[AddressChange
         if site not in devices and (address or not current.version):
             raise not_found(f"site {site!r} has no approved device; see `edgectl get nodes`")
         is_lost = not current.version and current.stream in fleet.ledger.heads  # a restored hub
-        is_new = address != current.address or is_lost or current.stream in fleet.snapshot.rejected
+        is_unknown = is_lost or current.stream in fleet.snapshot.rejected
+        is_new = address != current.address or is_unknown
         network = _next_version(fleet, current, address) if is_new else current
-        changes.append(AddressChange(network, current.address, is_new))
+        changes.append(AddressChange(network, None if is_unknown else current.address, is_new))
         if is_new and address:
             problems += (f"site {site}: {why}" for why in _objections(address, devices[site]))
     check_hub_supports_documents(new_documents(changes), fleet.hub)
@@ -134,7 +136,9 @@ def confirm_changes(
         for change in pending:
             progress = operation.by_site[change.network.site]
             summary = progress.summary
-            if progress.state == "failed" and change.is_new:
+            if change.previous_address is None:
+                summary += "; the hub has lost the previous setting, so set that again if needed"
+            elif progress.state == "failed" and change.is_new:
                 restored.append(_next_version(fleet, change.network, change.previous_address))
                 summary += f"; restored the previous setting ({change.previous_address or 'off'})"
             if progress.exit_code:

@@ -29,6 +29,7 @@ from edge.ctl.waiting import loop, moves, watch
 from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
 from edge.ctl.waiting.moves import MoveTracker
 from edge.documents import Node, Scheduling
+from edge.health.addresses import holder_status
 from edge.text_utils import join_truncated
 from edge.trust import approvals
 
@@ -229,6 +230,12 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         devices = _device_ids(fleet, names)
+        for row in fleet.snapshot.nodes():
+            if row.name in devices and (status := holder_status(row)):
+                terminal.print_message(
+                    f"warning: {row.name} holds the floating address {status.address}, which is"
+                    " down until it releases it; drain it first, or switch it off"
+                )
         if not yes:
             listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)

@@ -36,6 +36,7 @@ from edge.ctl.hub import paths, session
 from edge.ctl.hub.http_client import HttpReply, HubConnection
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import CachedSession
+from edge.documents.schemas import newest_schema
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.names import APPROVAL_LABEL
 from edge.sealing import Signer
@@ -304,9 +305,10 @@ class HubClient:
     def read_audit_log(self, deployment: str = "") -> Iterator[AuditItem]:
         """Yield the audit log of the fleet or of one deployment, oldest first."""
         after = 0
+        query = f"deployment={quote(deployment)}&schema={newest_schema()}"
         for _ in range(PAGES_MAX):
             with _explain_missing_route("the audit log"):
-                reply = self._get(f"/v1/audit?after={after}&deployment={quote(deployment)}")
+                reply = self._get(f"/v1/audit?after={after}&{query}")
             if not (items := _decode(reply, AuditPage).items):
                 return
             yield from items

@@ -100,11 +100,13 @@ def pending_handovers(nodes: Sequence[NodeRow], drained: Collection[str]) -> lis
     """Return a line for each drained holder whose address a neighbour has yet to take over."""
     lines = []
     for holder in (row for row in nodes if row.name in drained):
-        own = reported_status(holder.features)
-        if own is None or own.state != State.HOLDING or addresses.unavailable_state(holder):
+        own = addresses.holder_status(holder)
+        if own is None:
             continue
         others = (e for e in group_by_site(nodes).get(holder.site, ()) if e.scheduling != "drained")
         status = addresses.site_address(holder.site, own.address, others)
         if status.names_in(*addresses.CANDIDATE_STATES):
-            lines.append(f"{holder.name} is handing over the floating address {own.address}")
+            line = f"{holder.name} is handing over the floating address {own.address}"
+            conflict = f", but the machine with MAC address {own.detail} uses it too"
+            lines.append(line + conflict if own.detail else line)
     return lines

@@ -1,5 +1,7 @@
 """Remote replicas, from the announcements of peers."""
 
+from dataclasses import replace
+
 import pytest
 
 from edge import documents
@@ -87,14 +89,12 @@ def test_function_endpoint_is_on_the_device_that_owns_the_slot(containers, addre
     assert "240.1.2.1" in actual.draining
 
 
-def test_scoped_site_port_stays_on_its_devices_and_yields_to_unscoped_ones():
-    """For a deployment that was signed before `edgectl` refused it."""
-    inside, outside = a.Device("n2"), a.Device("n3")
+def ledger_with_scoped_port(inside, outside):
     team = {"team": "x"}
     operators = (a.operator(), a.operator("bob", scope=Scope(name="x", labels=team)))
     web = a.workload(ports=(a.port(8080),), publish="site", require=team)
     cafe = a.deployment("cafe", scope="x", workloads=(web,))
-    ledger = a.ledger_of(
+    return a.ledger_of(
         (
             a.signed(a.trusted(operators=operators)),
             a.signed(a.voucher()),
@@ -102,8 +102,33 @@ def test_scoped_site_port_stays_on_its_devices_and_yields_to_unscoped_ones():
             a.signed(a.node(inside, labels=team)),
             a.signed(cafe, a.signing_key("bob")),
             a.signed(a.deployment("front", workloads=(web,))),
+            a.signed(a.site_settings()),
         )
     )
+
+
+def test_dns_names_the_floating_address_only_for_ports_that_every_device_serves(monkeypatch):
+    inside, outside = a.Device("n2"), a.Device("n3")
+    ledger = ledger_with_scoped_port(inside, outside)
+    members = (
+        a.site_member(inside, address="10.0.0.2"),
+        a.site_member(outside, address="10.0.0.3"),
+    )
+    monkeypatch.setattr(type(ledger), "plan_members", members)
+    neighbours = MeshView(
+        at=0.0, peers={inside.id: Peer(device=inside.id, name="n2", state="alive")}
+    )
+    records = peers.lan_dns_records(
+        replace(ledger, me=outside.id), neighbours, floating="10.0.0.250"
+    )
+    assert records["web.front.internal"][0] == ("10.0.0.250",)
+    assert records["web.cafe.internal"][0] == ("10.0.0.2",)
+
+
+def test_scoped_site_port_stays_on_its_devices_and_yields_to_unscoped_ones():
+    """For a deployment that was signed before `edgectl` refused it."""
+    inside, outside = a.Device("n2"), a.Device("n3")
+    ledger = ledger_with_scoped_port(inside, outside)
     assert list(peers.site_wide_ports(ledger, outside.id)) == [("front", "web")]
     shared = peers.site_wide_ports(ledger, inside.id)
     assert ("cafe", "web") in shared

@@ -44,7 +44,8 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     )
     plan = replication_plan.add_replication(plan, data_input, approved)
     plan = add_missing_labels(plan, deployment, planned.scheduling.nodes)
-    if movable := planned.failover.movable_lan_workloads:
+    unpublished = lan_clients.find_unpublished(before, deployment, fleet.snapshot.replicas)
+    if movable := (*planned.failover.movable_lan_workloads, *unpublished):
         networks = fleet.snapshot.documents("network/").newest(SiteNetwork)
         addresses = {site: each.address for site, each in networks.items()}
         addresses.update(request.addresses)

@@ -1,13 +1,30 @@
 """Finds the workloads that can fail over, but whose clients on the LAN cannot follow."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement.ports import WILDCARD_ADDRESSES
 from edge.text_utils import join_truncated
+
+
+def find_unpublished(
+    before: Deployment | None, after: Deployment, list_replicas: Callable[[], Iterable[ReplicaRow]]
+) -> Iterator[tuple[Workload, str]]:
+    """Yield each workload whose ports stop being site-wide, with each site where it runs."""
+    if before is None:
+        return
+    for old in before.workloads:
+        new = after.workloads_by_name.get(old.name)
+        if new and new.ports and old.publish == "site" and new.publish != "site":
+            rows = (
+                e for e in list_replicas() if (e.deployment, e.workload) == (after.name, new.name)
+            )
+            yield from ((new, site) for site in {row.site for row in rows if row.site})
 
 
 def add_client_advice(

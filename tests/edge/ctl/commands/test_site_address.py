@@ -134,6 +134,22 @@ def test_a_drain_waits_for_the_handover(site):
     assert site.run("node drain n2 --wait") == 0
 
 
+def test_a_setting_that_the_hub_has_lost_is_not_restored_as_off(site, monkeypatch):
+    set_first(site)
+    monkeypatch.setattr(HubClient, "list_signed_documents", lambda *_: ())
+    answer(site, "conflict", "conflict", detail=MAC)
+    assert site.run(f"site address home {SECOND}") == 1
+    assert network(site).version == 2
+
+
+def test_revoking_the_holder_warns_about_the_address(site):
+    set_first(site)
+    assert site.run("node revoke n1 --yes") == 0
+    assert FIRST not in site.err
+    assert site.run("node revoke n2 --yes") == 0
+    assert FIRST in site.err
+
+
 @pytest.fixture
 def fleet_file(site, monkeypatch):
     """Return the ``fleet.toml`` of a folder that has no manifest, and so needs no registry."""

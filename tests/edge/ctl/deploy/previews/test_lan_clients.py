@@ -1,5 +1,7 @@
 """The plan's advice for workloads whose clients cannot follow a failover."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from edge.ctl.deploy.previews import lan_clients
@@ -50,3 +52,14 @@ def test_many_sites_share_one_short_note():
 def test_a_workload_needs_a_standby_and_a_port_on_the_lan(neighbour, changes, count):
     inputs = failover_input("n1", neighbour, **{"failover": "available", "ports": PORTS, **changes})
     assert len(list(prediction.movable_lan_workloads(inputs))) == count
+
+
+def test_a_workload_that_loses_its_site_wide_ports_is_found():
+    def revision(publish):
+        return builders.deployment(workloads=(builders.workload(ports=PORTS, publish=publish),))
+
+    wide, local = revision("site"), revision("node")
+    (workload,) = local.workloads
+    rows = [SimpleNamespace(deployment=local.name, workload=workload.name, site="home")] * 2
+    assert list(lan_clients.find_unpublished(wide, local, rows.copy)) == [(workload, "home")]
+    assert not list(lan_clients.find_unpublished(local, local, rows.copy))
