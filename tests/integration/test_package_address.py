@@ -26,6 +26,9 @@ from tests.support.packaged_fleet import apt_install, edit_package
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
 RECORD_ADDRESSES = "[Service]\nExecStop=+/bin/sh -c 'ip address >/root/addresses'\n"
 """A drop-in that lists the addresses just before the daemon receives SIGTERM."""
+LIST_HELPERS = "systemctl list-units --plain --no-legend --state=running edge-guard* edge-wire*"
+RECORD_HELPERS = f"[Service]\nExecStop=+/bin/sh -c '{LIST_HELPERS} >/root/helpers'\n"
+POWER_OFF = "systemctl --no-block --job-mode=replace-irreversibly start poweroff.target"
 
 
 @pytest.fixture(scope="module")
@@ -115,13 +118,17 @@ def test_apt_delivers_the_unit(fleet: Fleet) -> None:
 
 def test_the_address_moves_before_a_shutdown(fleet: Fleet) -> None:
     holder, standby = wait_for_roles(fleet)
-    holder.run("mkdir -p /run/systemd/system/edge-node.service.d")
-    holder.write("/run/systemd/system/edge-node.service.d/record.conf", RECORD_ADDRESSES)
-    holder.run("systemctl enable --now edge-leave && systemctl --no-block start poweroff.target")
-    holder.machine.process.wait(timeout=300)
+    for unit, drop_in in (("edge-node", RECORD_ADDRESSES), ("edge-leave", RECORD_HELPERS)):
+        holder.run(f"mkdir -p /run/systemd/system/{unit}.service.d")
+        holder.write(f"/run/systemd/system/{unit}.service.d/record.conf", drop_in)
+    helpers = holder.run(f"{LIST_HELPERS} | cut -d' ' -f1").split()
+    holder.run(f"systemctl enable --now edge-leave && {POWER_OFF}")
+    holder.machine.process.wait(timeout=180)
     holder.machine.cut_power()
     assert is_served(fleet.lab)
     holder.machine.start()
+    assert helpers
+    assert holder.run("cut -d' ' -f1 helpers").split() == helpers
     addresses = holder.run("cat addresses")
     assert f"{holder.address}/" in addresses
     assert f"{fleet.lab.layout.floating_address}/" not in addresses
