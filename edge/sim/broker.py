@@ -143,9 +143,9 @@ class SimBroker:
         self._transmit(session, lambda: session.receive(topic, payload, retained))
 
     def _transmit(self, session: MqttSession, arrive: Callable[[], None]) -> None:
-        """Deliver over a client's link in order, or queue while the link is down."""
+        """Deliver over a client's link in order, or queue until the link has recovered."""
         latency = self.network.tcp_segment_delay(session.client, BROKER)
-        if latency is None or not session.has_route():
+        if latency is None or session.pending or not session.has_route():
             session.pending.append(arrive)
             return
         epoch = session.epoch
