@@ -5,7 +5,7 @@ candidate must be stored, eligible on this device, not failed, and in an open wa
 device's check of the hub, and a security boundary.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Literal
 
 from msgspec import Struct
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
+from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
 from node.rollout import limits, revision_rules
 from node.rollout.bake_time import BakeState
@@ -138,21 +139,38 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
     return Candidate(place, "takeover", is_admitted=is_admitted), Candidate(fallback, "fallback")
 
 
-def refused_takeovers(slots: Iterable[str], rules: PlacementRules) -> dict[str, str]:
+def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str, str]:
     """Return the replicas for which a rollout leaves this device no revision, with the reason.
 
-    The rollout is closed to this device, and its rollback target does not allow the replica here.
+    They would run the rollback target, which does not allow them here. If it allows one elsewhere,
+    the rest of its co-location group is refused too, so that another device takes all of it.
     """
     refused = {}
+    groups = {}
     for slot in slots:
         candidates = takeover_candidates(slot, 0, rules)
-        newest = find_obstacle(candidates[0], None, rules)
-        if newest is None or newest.code != "closed":
+        place = candidates[-1].place
+        newest = rules.deployments.get(place.deployment)
+        if newest is None or place.version != newest.fallback:
             continue
-        fallback = candidates[-1].place
-        if problem := limits.placement_problem(fallback, rules):
-            refused[slot] = f"{newest.problem}; in revision {fallback.version}, {problem}"
-    return refused
+        cause = "the replica has not been updated"
+        if len(candidates) > 1:
+            obstacle = find_obstacle(candidates[0], None, rules)
+            if obstacle is None or obstacle.code != "closed":
+                continue
+            cause = obstacle.problem
+        elif rules.deployment_for_replica(place) is None:
+            continue  # see `revision_rules.missing_rollback_targets`
+        if problem := limits.placement_problem(place, rules):
+            refused[slot] = f"{cause}; in revision {place.version}, {problem}"
+            workload = rules.workload(place)
+            if newest.together and workload and slot_kinds.workload_has_replica(workload, slot):
+                groups[_group_of(slot)] = refused[slot]
+    return {slot: groups[_group_of(slot)] for slot in slots if _group_of(slot) in groups} | refused
+
+
+def _group_of(slot: str) -> tuple[str, str]:
+    return deployment_of(slot), colocation.colocation_group_key(slot)
 
 
 def rollback_target(
