@@ -233,8 +233,12 @@ def _colocated(
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, adjusted so that co-located replicas stay together."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
-    grouped = colocation.keep_colocated_together(desired.deployments, places, current)
-    return dict(sorted(grouped.items()))
+    staying = (slot for slot, node in current.items() if places.get(slot) == node)
+    versions = {slot: previous[slot][current[slot]].version for slot in staying}
+    detached = colocation.detached_replicas(desired.deployments, desired.previous, versions)
+    members = {slot: node for slot, node in places.items() if slot not in detached}
+    grouped = colocation.keep_colocated_together(desired.deployments, members, current)
+    return dict(sorted({**places, **grouped}.items()))
 
 
 def _may_leave(

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot, deployment_of
-from edge.placement import colocation
+from edge.placement import colocation, volumes
 from hub.placement import moves
 
 TakenOverReplicas = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
@@ -39,6 +39,29 @@ def keep_colocated_together(
             node = max(nodes, key=lambda name: (nodes[name], name))
             result.update(dict.fromkeys(slots, node))
     return result
+
+
+def detached_replicas(
+    deployments: Mapping[str, Deployment],
+    previous: Mapping[str, Deployment],
+    staying: Mapping[Slot, int],
+) -> set[Slot]:
+    """Return the replicas that a rollout removes, and whose group has moved on without them.
+
+    ``staying`` has the revisions of the replicas that keep their device. A replica with data
+    remains in its group, because a rollback would otherwise start it with an empty volume.
+    """
+    detached = set()
+    for slots in _groups({name: deployments[name] for name in previous}, staying):
+        newest = deployments[deployment_of(slots[0])]
+        kept = {slot for slot in slots if moves.find_replica_spec(deployments, slot)}
+        if any(staying[slot] != newest.version for slot in kept):
+            continue
+        for slot in set(slots) - kept:
+            old = moves.find_replica_spec(previous, slot)
+            if old and not volumes.writable_mount_sources(old[1]):
+                detached.add(slot)
+    return detached
 
 
 def include_colocated_in_failover(

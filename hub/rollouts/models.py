@@ -88,6 +88,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """The operator's latest command (such as pause or promote) for this revision."""
     is_aborted: bool = False
     """Whether an operator aborted the rollout, which cannot be undone."""
+    has_pinned: bool = False
+    """Whether other replicas keep an old revision, because the new one rules them out."""
     strays: tuple[UnexpectedUpdatedReplica, ...] = ()
     revoked: frozenset[str] = frozenset()
     """The devices that a wave names, and that were revoked and not replaced under that name."""

@@ -200,7 +200,7 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
 def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
     """Return whether the progress deadline runs, which it does while progress is possible."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
-    if is_over or not inputs.scope.units:
+    if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
         return False
     is_closed = any(at != inputs.now for at in windows.values())
     is_active = bool(_active_units(inputs, windows))

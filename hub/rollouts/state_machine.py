@@ -256,7 +256,8 @@ def _wait_reason(inputs: RolloutInput) -> str:
     if not inputs.knows_online_devices:
         return "waiting to learn which devices are online"
     if not scope.units:
-        return "no device runs this deployment yet"
+        pinned = f"no replica is on a device that can run revision {scope.version}"
+        return pinned if scope.has_pinned else "no device runs this deployment yet"
     is_checking = progress.awaits_health_checks(inputs)
     offline = [] if is_checking else progress.offline_pending_replicas(inputs)
     names = join_truncated(unit.node for unit in offline)

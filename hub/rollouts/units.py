@@ -125,6 +125,7 @@ def collect_rollout_replicas(
         fallback=newest.fallback,
         together=newest.together,
         units=_with_dependencies(newest, units),
+        has_pinned=bool(pinned),
         strays=_strays(spec, snapshot, units),
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
         presence_known_at=snapshot.presence_known_at,

@@ -119,6 +119,46 @@ def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) ->
     assert not runner.check_safety(world)
 
 
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+@pytest.mark.parametrize("volumes", [[], ["data:/data"]])
+def test_removed_workload_holds_its_group_back_only_with_data(world, volumes) -> None:
+    settings = {"together": True, "rollout": ROLLOUT | {"progress_deadline": "30s"}}
+    old = {"db": SERVICE | {"volumes": volumes}, "web": SERVICE}
+    assert deploy(world, old, **settings) == ExitCode.OK
+    code = deploy(world, {"web": SERVICE | {"sites": ["b"]}}, **settings)
+    assert code == (ExitCode.ROLLOUT_FAILED if volumes else ExitCode.OK)
+    nodes = [each.node for each in world.run_for(10).container_runs if each.is_running]
+    assert nodes == (["n1", "n1"] if volumes else ["n2"])
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_rollback_reunites_a_moved_group_with_its_removed_workload(world) -> None:
+    settings = {"together": True, "rollout": ROLLOUT}
+    assert deploy(world, {"db": SERVICE, "web": SERVICE}, **settings) == ExitCode.OK
+    moved = {"web": SERVICE | CRASH | {"sites": ["b"]}}
+    assert deploy(world, moved, **settings) == ExitCode.ROLLOUT_FAILED
+    first, second = (each for each in world.run_for(30).container_runs if each.is_running)
+    assert first.node == second.node
+
+
+@pytest.mark.parametrize("standby", ["n2", "n3"])
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_takeover_respects_the_placement_rules_of_the_rollback_target(
+    world, standby, is_aborted
+) -> None:
+    assert run(world, "node label n1 role=db") == ExitCode.OK
+    web = {} if is_aborted else {"web": SERVICE}
+    assert deploy(world, {"db": SERVICE | {"require": {"role": "db"}}} | web) == ExitCode.OK
+    assert run(world, f"node label {standby} role=db") == ExitCode.OK
+    run_later(world, f"rollout {'abort' if is_aborted else 'pause'} shop", 10.0)
+    canary = {"strategy": "canary", "healthy_for": "2m"}
+    deploy(world, {"db": SERVICE} | web, together=bool(web), rollout=canary)
+    (owner,) = {each.node for each in world.run_for(5).container_runs if each.is_running}
+    world.nodes[owner].cut_power()
+    running = {each.slot for each in world.run_for(20).container_runs if each.is_running}
+    assert "shop/db.1" in running
+
+
 def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> None:
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     pausing = ROLLOUT | {"on_failure": "pause"}
