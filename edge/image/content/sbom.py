@@ -6,6 +6,7 @@ PyPI. The only timestamp is the build's SOURCE_DATE_EPOCH.
 
 import hashlib
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -15,6 +16,8 @@ SPDX_NAMESPACE = "https://spdx.org/spdxdocs"
 """The URL prefix that the SPDX standard provides for SBOMs that are not hosted anywhere."""
 IMAGE_SPDX_ID = "SPDXRef-Image"
 PURL_REFERENCE = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl"}
+DEBIAN_RELEASE_PATTERN = re.compile(r"^base-files=(\d+)", re.MULTILINE)
+"""The major version of this essential package is the number of the Debian release."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
@@ -27,12 +30,14 @@ class SbomEntry:
     origin: str = ""
 
 
-def parse_debian_packages(listing: str, distribution: str = "debian-12") -> list[SbomEntry]:
+def parse_debian_packages(listing: str) -> list[SbomEntry]:
     """Parse lines of the form ``name=version=arch=source=source_version``."""
+    release = DEBIAN_RELEASE_PATTERN.search(listing)
+    distro = f"&distro=debian-{release[1]}" if release else ""
     entries = []
     for line in listing.splitlines():
         name, version, arch, source, source_version = line.split("=")
-        url = f"pkg:deb/debian/{name}@{version}?arch={arch}&distro={distribution}"
+        url = f"pkg:deb/debian/{name}@{version}?arch={arch}{distro}"
         origin = f"{source} {source_version}"
         entries.append(SbomEntry(name=name, version=version, url=url, origin=origin))
     return sorted(entries)

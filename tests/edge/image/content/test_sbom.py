@@ -26,6 +26,11 @@ def test_debian_packages_name_their_source_package():
     assert second.url == "pkg:deb/debian/zlib1g@1:1.2.13?arch=amd64&distro=debian-12"
 
 
+def test_package_urls_name_the_installed_debian_release():
+    entries = sbom.parse_debian_packages(DEBIAN.replace("12.4", "13.8+deb13u1"))
+    assert {each.url.rpartition("&")[2] for each in entries} == {"distro=debian-13"}
+
+
 def test_parses_requirements_without_hashes_and_markers():
     assert [e.url for e in sbom.parse_requirements(LOCK)] == [
         "pkg:pypi/cffi@2.1.1",
