@@ -8,7 +8,7 @@ keep the device console small.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 LIST_ITEMS_SHOWN = 3
 REPLACEMENT_CHARACTER = "�"
@@ -145,6 +145,24 @@ def join_truncated(
     if more <= 1:
         return separator.join(items)
     return f"{separator.join(items[:at_most])}{separator.rstrip(', ')} and {more} more"
+
+
+def names_by_reason(reasons: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+    """Group pairs of a name and a reason by their reason, keeping the order."""
+    groups: dict[str, list[str]] = {}
+    for name, reason in reasons:
+        groups.setdefault(reason, []).append(name)
+    return groups
+
+
+def format_reasons(groups: Mapping[str, Iterable[str]]) -> str:
+    """Format reasons with their names: ``reason (name, name); reason (name)``."""
+    return "; ".join(f"{reason} ({join_truncated(names)})" for reason, names in groups.items())
+
+
+def without_advice(message: str) -> str:
+    """Return the problem in an error message of the form ``problem; advice``."""
+    return message.partition(";")[0]
 
 
 def quoted_command(text: str) -> str:

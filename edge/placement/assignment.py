@@ -15,7 +15,6 @@ Rerunning it on its own result changes nothing, and neither does adding a device
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import assert_never
 
 import msgspec
 from msgspec.structs import replace
@@ -38,7 +37,7 @@ from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
 from edge.placement.spread import spread_replicas
 from edge.placement.views import Held, Load, NodesByName, NodeView
-from edge.text_utils import join_truncated
+from edge.text_utils import format_reasons, join_truncated, names_by_reason
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
@@ -530,25 +529,33 @@ def held(requests: Iterable[Request], places: Mapping[Slot, NodeName]) -> dict[S
 
 def explain(failure: Unplaced | Unmatched) -> str:
     """Return a message on why a replica is unschedulable, grouped by reason."""
-    match failure:
-        case Unplaced(waits_for=str(node)):
-            state = failure.reasons[NodeName(node)]
-            if failure.remedy:
-                return f"{failure.slot} waits for {node} ({state}): {failure.remedy}"
-            return (
-                f"{failure.slot} waits for {node}, which has its data ({state}); to"
-                f" start it elsewhere without that data, drain {node} with --leave-data"
-            )
-        case Unplaced():
-            subject = failure.slot
-        case Unmatched():
-            subject = Slot(f"{failure.deployment}/{failure.workload}")
-        case _:
-            assert_never(failure)
-    by_reason: dict[str, list[str]] = {}
-    for name, why in sorted(failure.reasons.items()):
-        by_reason.setdefault(why, []).append(name)
-    if not by_reason:
-        return f"cannot place {subject}: the fleet has no devices yet"
-    parts = [f"{why} ({join_truncated(names)})" for why, names in by_reason.items()]
-    return f"cannot place {subject}: {'; '.join(parts)}"
+    return explain_together([failure])[0]
+
+
+def explain_together(failures: Iterable[Unplaced | Unmatched]) -> list[str]:
+    """Like `explain`, but replicas that the devices reject for the same reasons share a message."""
+    rejected: list[tuple[str, str]] = []
+    waiting = []
+    for failure in failures:
+        why = format_reasons(names_by_reason(sorted(failure.reasons.items())))
+        if isinstance(failure, Unmatched):
+            rejected.append((f"{failure.deployment}/{failure.workload}", why))
+        elif failure.waits_for is None:
+            rejected.append((failure.slot, why))
+        else:
+            waiting.append(_explain_wait(failure, failure.waits_for))
+    merged = [
+        f"cannot place {join_truncated(names)}: {why or 'the fleet has no devices yet'}"
+        for why, names in names_by_reason(rejected).items()
+    ]
+    return merged + waiting
+
+
+def _explain_wait(failure: Unplaced, node: NodeName) -> str:
+    state = failure.reasons[node]
+    if failure.remedy:
+        return f"{failure.slot} waits for {node} ({state}): {failure.remedy}"
+    return (
+        f"{failure.slot} waits for {node}, which has its data ({state}); to"
+        f" start it elsewhere without that data, drain {node} with --leave-data"
+    )

@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from edge.documents import KeySet, Operator, RestrictedKey, Scope, Trust
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.model import Workload
+from edge.text_utils import without_advice
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused, unauthorised
@@ -221,4 +222,4 @@ def lapsed_signers(ledger: Ledger, stream: str, now: float) -> str:
     """Return why a machine that lacks an accepted document would now reject its signers, or ""."""
     signers = ledger.signed.get(stream)
     verdict = verified_signing_operators(ledger, signers, now) if signers else None
-    return verdict.problem.partition(";")[0] if isinstance(verdict, Refused) else ""
+    return without_advice(verdict.problem) if isinstance(verdict, Refused) else ""

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment, Grant, ReleasedImage, RestrictedKey
 from edge.errors import WireError
 from edge.model import Image, Workload
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, without_advice
 from edge.trust import authority, grants, operator_rules
 from edge.trust.grants import RELEASES_PER_GRANT_MAX
 from edge.trust.ledger import Ledger
@@ -80,7 +80,7 @@ def lapsed_authority(ledger: Ledger, newest: Deployment, now: float) -> str:
         authority.verified_signing_operators(ledger, ledger.signed[newest.stream], now),
     )
     problem = next((each.problem for each in verdicts if isinstance(each, Refused)), "")
-    return problem.partition(";")[0]
+    return without_advice(problem)
 
 
 def images_of_removed_keys(ledger: Ledger, revision: Deployment) -> list[str]:

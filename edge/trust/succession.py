@@ -16,6 +16,7 @@ from edge import envelope
 from edge.documents import Control, Node, Tombstone, Voucher, kinds
 from edge.documents.base import SettingsDocument
 from edge.sealing import Signer
+from edge.text_utils import without_advice
 from edge.trust import approvals, authority
 from edge.trust.judge import judge
 from edge.trust.ledger import Ledger
@@ -113,7 +114,7 @@ def lapsed_rollback_target(data: bytes, ledger: Ledger, now: float) -> str:
     new_device = replace(ledger, heads={}, releases={}, deployments={})
     verdict = judge(data, new_device, now, is_held=True)
     if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
-        return verdict.problem.partition(";")[0]
+        return without_advice(verdict.problem)
     return ""
 
 

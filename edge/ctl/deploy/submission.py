@@ -17,8 +17,7 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
     """Raise if no replica of some workload can be scheduled, before anything is signed."""
     if draft.plan.hopeless and not allow_unplaced:
         reasons = (
-            join_truncated(_merge_reasons(draft.plan.unplaced), separator="; ")
-            or "no device is available"
+            join_truncated(draft.plan.unplaced_summary, separator="; ") or "no device is available"
         )
         names = ", ".join(draft.plan.hopeless)
         problem = f"{names} would run nowhere: {reasons}; nothing was signed"
@@ -26,20 +25,6 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
             cause = "devices are not approved to receive its secrets"
             problem = f"{cause} ({approval_prompt.APPROVE_DEVICES_HINT}); {problem}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
-
-
-def _merge_reasons(messages: Iterable[str]) -> list[str]:
-    """Merge the messages of the form ``cannot place REPLICA: REASON`` that have the same reason."""
-    others = []
-    prefix = "cannot place "
-    replicas: dict[str, list[str]] = {}
-    for message in messages:
-        if message.startswith(prefix) and ": " in message:
-            replica, _, reason = message.removeprefix(prefix).partition(": ")
-            replicas.setdefault(reason, []).append(replica)
-        else:
-            others.append(message)
-    return [f"{prefix}{join_truncated(names)}: {why}" for why, names in replicas.items()] + others
 
 
 def submit_without_duplicates(fleet: Fleet, documents: Iterable[Document]) -> None:

@@ -20,7 +20,7 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     documents: tuple[Voters, ...]
     voters: tuple[str, ...]
-    predictions: tuple[str, ...]
+    predictions: tuple[prediction.Prediction, ...]
     movable_lan_workloads: tuple[tuple[Workload, str], ...]
 
 

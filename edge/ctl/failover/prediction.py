@@ -17,7 +17,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
 from edge.placement import Held, NodeView, ports, slot_kinds, volumes
-from edge.text_utils import join_truncated
+from edge.text_utils import format_reasons, join_truncated, names_by_reason
 
 TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"
@@ -41,8 +41,20 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """Deployments whose workloads are co-located on one device."""
 
 
-def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
-    """Return lines that describe how each scheduled workload fails over if a device goes down."""
+class Prediction(msgspec.Struct, frozen=True):
+    """What happens to a workload if a device goes down."""
+
+    text: str
+    warning: str = ""
+
+    @property
+    def lines(self) -> list[str]:
+        """Return the lines that a deploy preview shows."""
+        return [self.text, f"warning: {self.warning}"] if self.warning else [self.text]
+
+
+def describe_failover(inputs: FailoverInput) -> tuple[Prediction, ...]:
+    """Describe how each scheduled workload fails over if a device goes down."""
     placed: dict[str, list[tuple[FailureSimulator, list[Slot]]]] = {}
     for site in _sites(inputs):
         own = _slots_by_workload(site, inputs.deployment.name)
@@ -51,9 +63,9 @@ def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
             for name, slots in own.items():
                 placed.setdefault(name, []).append((simulator, slots))
     return tuple(
-        f"{workload.name}: {text}"
+        Prediction(f"{workload.name}: {each.text}", each.warning)
         for workload in inputs.deployment.workloads
-        for text in _describe_workload(inputs, workload, placed.get(workload.name, []))
+        for each in _describe_workload(inputs, workload, placed.get(workload.name, []))
     )
 
 
@@ -97,24 +109,27 @@ def min_devices_for_failover(site_size: int) -> int:
 
 def _describe_workload(
     inputs: FailoverInput, workload: Workload, placed: list[tuple[FailureSimulator, list[Slot]]]
-) -> Iterator[str]:
+) -> Iterator[Prediction]:
     if placed and slot_kinds.is_per_device(workload):
-        yield "runs on every matching device, so it does not fail over"
+        yield Prediction("runs on every matching device, so it does not fail over")
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
-        yield f"runs where {join_truncated(services)} runs, because they share a volume"
+        yield Prediction(f"runs where {join_truncated(services)} runs, because they share a volume")
     elif placed and workload.failover == "none":
-        yield "no failover; if its device goes down, the replica waits for it to return"
+        yield Prediction("no failover; if its device goes down, the replica waits for it to return")
     else:
         is_replicated = bool(replicated_data.replicating_workload(inputs.deployment, workload))
         for simulator, slots in placed[:MAX_SITES_SHOWN]:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
-            moves = _describe_moves(simulator, slots)
-            if is_replicated and not moves.startswith(NO_FAILOVER_MESSAGE):
+            can_move, moves = _describe_moves(simulator, slots)
+            if is_replicated and can_move:
                 holder = simulator.site.running[slots[0]].node  # it chooses its standbys itself
                 moves = f"fails over to a device with a copy if {holder} goes down"
-            yield at + _on_site(simulator.site, moves, workload)
+            on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
+            yield Prediction(at + on_site.text, on_site.warning)
         if len(placed) > MAX_SITES_SHOWN:
-            yield f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
+            yield Prediction(
+                f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
+            )
 
 
 def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
@@ -122,15 +137,24 @@ def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
     return [] if deployment.together else [service.name for service in services]
 
 
-def _on_site(site: SiteSnapshot, moves: str, workload: Workload) -> str:
+def _on_site(site: SiteSnapshot, moves: str, workload: Workload, *, can_move: bool) -> Prediction:
+    """Add the quorum or the split-brain risk to the description of a workload's moves."""
     if workload.failover == "strict":
-        return _describe_strict(site, moves)
-    if moves.startswith(NO_FAILOVER_MESSAGE):
-        return moves
-    return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
+        return Prediction(_describe_strict(site, moves, can_move=can_move))
+    if not can_move:
+        return Prediction(moves)
+    size = len(site.nodes)
+    if size == TWO_DEVICE_SITE_SIZE:
+        warning = (
+            "with only two devices, a network split looks like a failure,"
+            f" so both may run {workload.name} until the split ends"
+        )
+        return Prediction(moves, warning)
+    needs = f"needs {min_devices_for_failover(size)} of {size} devices connected"
+    return Prediction(f"{moves}; {needs}, and may run twice during a network split")
 
 
-def _describe_strict(site: SiteSnapshot, moves: str) -> str:
+def _describe_strict(site: SiteSnapshot, moves: str, *, can_move: bool) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
     voters = site.voters
     count = len(voters)
@@ -145,28 +169,17 @@ def _describe_strict(site: SiteSnapshot, moves: str) -> str:
             f" needs both voters for a quorum; add a third voter (a witness) at {site.name}"
         )
     half = min_devices_for_failover(len(site.nodes))
-    needs_half = half > need and not moves.startswith(NO_FAILOVER_MESSAGE)
+    needs_half = half > need and can_move
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     quorum = f"{need} of {count} voters ({join_truncated(voters)})"
     return f"{moves}; never runs twice, and needs {quorum}{also if needs_half else ''}"
 
 
-def _describe_split_brain(site_size: int, workload: str) -> str:
-    """Describe the split-brain risk of a workload with ``failover = "available"``."""
-    if site_size == TWO_DEVICE_SITE_SIZE:
-        return (
-            "warning: with only two devices, a network split looks like a failure,"
-            f" so both may run {workload} until the split ends"
-        )
-    quorum = f"{min_devices_for_failover(site_size)} of {site_size} devices"
-    return f"needs {quorum} connected, and may run twice during a network split"
-
-
-def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> str:
-    """Describe where the replicas would fail over to, or why they cannot."""
+def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> tuple[bool, str]:
+    """Return whether any of the replicas can fail over, and a text on where to or why not."""
     site = simulator.site
     if len(site.nodes) == 1:
-        return f"{NO_FAILOVER_MESSAGE}: its site has only one device"
+        return False, f"{NO_FAILOVER_MESSAGE}: its site has only one device"
     holders = sorted({site.running[slot].node for slot in slots})
     simulated = simulator.sample(holders)
     by_slot = {each.slot: each for name in simulated for each in simulator.takeovers(name)}
@@ -174,7 +187,7 @@ def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> str:
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
     if not moved:
-        return f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
+        return False, f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
     targets = join_truncated(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
     moves = f"fails over if a device goes down ({targets})"
     if len(slots) == 1:
@@ -182,9 +195,9 @@ def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> str:
     if len(holders) > len(simulated):
         moves = f"{moves}, checked for {len(simulated)} of {len(holders)} devices"
     if not stuck:
-        return moves
+        return True, moves
     replicas = join_truncated(replica_of(each.slot) for each in stuck)
-    return f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
+    return True, f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
 
 
 def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
@@ -224,7 +237,4 @@ def _slots_by_workload(site: SiteSnapshot, deployment: str) -> dict[str, list[Sl
 
 def _why(reasons: Mapping[NodeName, str]) -> str:
     """Format why devices cannot take over a replica, as ``reason (device, device); …``."""
-    by_reason: dict[str, list[str]] = {}
-    for name, why in sorted(reasons.items()):
-        by_reason.setdefault(why, []).append(name)
-    return "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())
+    return format_reasons(names_by_reason(sorted(reasons.items())))

@@ -23,6 +23,7 @@ from edge.documents import (
 from edge.documents.base import SettingsDocument
 from edge.errors import WireError
 from edge.registry.access import LOGIN_SECRET_PREFIX
+from edge.text_utils import without_advice
 from edge.trust import Accepted, Ledger, Refused, authority, operator_rules
 from edge.trust.succession import CountersignedDocument
 
@@ -141,7 +142,7 @@ def explain_rejection(rejection: Rejection) -> str:
     is_by_operator = type(rejection.document) in operator_rules.RULES
     if not (rejection.is_lapsed and rejection.document and is_by_operator):
         return verdict.problem
-    cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
+    cause = without_advice(verdict.problem)  # the advice is for the signer
     cause += ")" * (cause.count("(") - cause.count(")"))
     return f"{cause}; {format_remedy(rejection.document, rejection.operator)}"
 

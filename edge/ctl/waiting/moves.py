@@ -9,7 +9,7 @@ from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.model.replication import DataStatus
 from edge.placement.data_moves import is_diverged_volume
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, names_by_reason
 
 REFUSAL_TIMEOUT = 10.0
 """Seconds to wait for a device to confirm a predicted refusal with its own reason."""
@@ -195,9 +195,7 @@ def failed_moves(nodes: Iterable[NodeRow], names: Collection[str]) -> tuple[Data
 
 def format_problems(problems: Mapping[str, str]) -> str:
     """List the replicas that stay, each group of them with its reason."""
-    slots_by_reason: dict[str, list[str]] = {}
-    for slot, why in sorted(problems.items()):
-        slots_by_reason.setdefault(why, []).append(slot)
+    slots_by_reason = names_by_reason(sorted(problems.items()))
     groups = (f"{join_truncated(slots)}: {why}" for why, slots in slots_by_reason.items())
     return join_truncated(groups, separator="; ")
 

@@ -55,5 +55,10 @@ def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> Depl
     reasons = hub_images.undeliverable_workloads(
         draft.deployment.workloads, deployed, placements, nodes
     )
-    unplaced = (*plan.unplaced, *dict.fromkeys(reasons.values()))
-    return replace(plan, hopeless=(*plan.hopeless, *reasons), unplaced=unplaced)
+    distinct = tuple(dict.fromkeys(reasons.values()))
+    return replace(
+        plan,
+        hopeless=(*plan.hopeless, *reasons),
+        unplaced=plan.unplaced + distinct,
+        unplaced_summary=plan.unplaced_summary + distinct,
+    )

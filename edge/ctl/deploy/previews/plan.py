@@ -16,13 +16,16 @@ import msgspec
 from edge import manifest, placement, replicated_data, revision_diff
 from edge.ctl.compose import privileges
 from edge.ctl.deploy.revisions import overrides
+from edge.ctl.failover.prediction import Prediction
 from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
 from edge.placement import NodeView, Placement
+from edge.placement.assignment import explain_together
 from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
+from edge.text_utils import names_by_reason
 
 NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
 ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
@@ -75,6 +78,8 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     changes: tuple[ReplicaChange, ...]
     unplaced: tuple[str, ...] = ()
     """For each replica or per-device workload that cannot be scheduled, the reason why."""
+    unplaced_summary: tuple[str, ...] = ()
+    """The same reasons, each only once, with all replicas that it applies to."""
     hopeless: tuple[str, ...] = ()
     """The names of the workloads of which no replica can be scheduled."""
     weakenings: tuple[str, ...] = ()
@@ -85,7 +90,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Warnings about data that the deploy would leave behind or expose, and skipped devices."""
     secrets: tuple[str, ...] = ()
     """Notes on secrets: which were never set, and which this deploy will encrypt."""
-    prospects: tuple[str, ...] = ()
+    prospects: tuple[Prediction, ...] = ()
     """How each workload fails over when a device goes down."""
     voters: tuple[str, ...] = ()
     """Notes on the sites that get their first quorum members (voters) with this deploy."""
@@ -120,12 +125,14 @@ def make_deploy_plan(
     """
     old = before.workloads_by_name if before else {}
     current = {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where}
+    failures = placed.unplaced + placed.unmatched
     return DeployPlan(
         name=after.name,
         version=after.version,
         is_new_version=before is None or before.version != after.version,
         changes=tuple(_changes(current, after, placed, where)),
-        unplaced=tuple(map(placement.explain, placed.unplaced + placed.unmatched)),
+        unplaced=tuple(map(placement.explain, failures)),
+        unplaced_summary=tuple(explain_together(failures)),
         hopeless=_unschedulable_workloads(after, placed),
         weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
         new_weakenings=_new_weakenings(old.values(), after.workloads),
@@ -221,8 +228,5 @@ def _grouped_by_text(
     workloads: Iterable[Workload], describe: Callable[[Workload], tuple[str, ...]]
 ) -> tuple[str, ...]:
     """Merge identical per-workload messages into lines of the form ``web, db: message``."""
-    names_by_text: dict[str, list[str]] = {}
-    for workload in workloads:
-        for sentence in describe(workload):
-            names_by_text.setdefault(sentence, []).append(workload.name)
+    names_by_text = names_by_reason((e.name, text) for e in workloads for text in describe(e))
     return tuple(f"{', '.join(names)}: {each}" for each, names in names_by_text.items())

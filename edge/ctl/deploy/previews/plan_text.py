@@ -43,6 +43,7 @@ def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
     changes = [pick_fields(each, REPLICA_CHANGE_JSON_FIELDS) for each in plan.changes]
     result = pick_fields(plan, PLAN_JSON_FIELDS)
     result["notes"] = (*plan.notes, *plan.call_notes)
+    result["prospects"] = tuple("; ".join(each.lines) for each in plan.prospects)
     result["calls"] = [pick_fields(each, NETWORK_POLICY_JSON_FIELDS) for each in plan.calls]
     sites = [pick_fields(each, SITE_DOWNLOAD_JSON_FIELDS) for each in plan.site_downloads]
     return {
@@ -120,6 +121,5 @@ def format_failover(plan: DeployPlan) -> list[str]:
     """Return the deploy preview's lines about failover and new quorum members (voters)."""
     lines = [f"voters: {each}" for each in plan.voters]
     for prediction in plan.prospects:
-        text, separator, warning = prediction.partition("; warning: ")
-        lines += [text, f"warning: {warning}"] if separator else [text]
+        lines += prediction.lines
     return lines

@@ -13,12 +13,13 @@ from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.deploy.revisions import overrides
+from edge.ctl.failover.prediction import Prediction
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.model.replication import VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation, data_moves, volumes
-from edge.text_utils import join_truncated, pluralise
+from edge.text_utils import format_reasons, join_truncated, pluralise
 from edge.trust import Ledger, secrets
 from edge.units import format_duration
 
@@ -45,7 +46,7 @@ def approved_devices(ledger: Ledger, deployment: Deployment) -> set[str]:
 def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[str]) -> DeployPlan:
     """Return the deploy preview with the effects of `replicate`, and warnings about standbys."""
     deployment = inputs.after
-    lines: list[str] = []
+    lines: list[Prediction] = []
     warnings = [*_ended_replication(inputs), *_split_histories(inputs)]
     for workload in deployment.workloads:
         settings = workload.replicate
@@ -58,7 +59,7 @@ def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[
         sites = [_devices_by_reason(inputs, workload, each, approved) for each in primaries]
         if any("" in by_reason for _, by_reason in sites):
             texts = _describe(deployment, workload, settings)
-            lines += (f"{workload.name}: {text}" for text in texts)
+            lines += (Prediction(f"{workload.name}: {text}") for text in texts)
         shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
         warnings += shortages[:MAX_SITES_SHOWN]
         if more := len(shortages[MAX_SITES_SHOWN:]):
@@ -119,7 +120,7 @@ def _shortage(
     problem = f"no other device at site {site} can hold a copy, so its data is unprotected"
     if suitable:
         problem = f"site {site} has a device for only {suitable} of {wanted} copies"
-    reasons = "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())
+    reasons = format_reasons(by_reason)
     advice = "add a suitable device to the site"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
         advice = f"run `edgectl node approve {' '.join(unapproved)}`"

@@ -11,10 +11,12 @@ from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.previews.plan import NetworkPolicyChange
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.failover.prediction import Prediction
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges
 from edge.model import Security, Volume
+from edge.placement.assignment import Unplaced, explain_together
 from tests.support import builders as a
 from tests.support.deploy_plans import impact_input, plan_in_place, planned, version, view
 
@@ -106,7 +108,7 @@ def test_does_not_ask_with_yes_or_without_changes(answer, capsys):
 
 def test_prints_warnings_and_failover_without_a_terminal(capsys):
     weak = a.workload("web", security=Security(seccomp=False))
-    notes = {"unplaced": ("cannot place web/web.2",), "prospects": ("web: stays",)}
+    notes = {"unplaced": ("cannot place web/web.2",), "prospects": (Prediction("web: stays"),)}
     confirmation.confirm_deploy(draft(version(2, weak), **notes), is_yes=False)
     assert capsys.readouterr().err.splitlines() == [
         "warning: cannot place web/web.2",
@@ -134,7 +136,7 @@ def test_undo_always_shows_its_plan(capsys):
 
 
 def test_rejects_a_workload_that_would_run_nowhere_unless_allowed():
-    hopeless = draft(hopeless=("web",), unplaced=("no room",))
+    hopeless = draft(hopeless=("web",), unplaced_summary=("no room",))
     with pytest.raises(CommandExit, match="web would run nowhere: no room") as caught:
         submission.check_schedulable(hopeless, allow_unplaced=False)
     assert caught.value.code == ExitCode.ROLLOUT_FAILED
@@ -144,7 +146,7 @@ def test_rejects_a_workload_that_would_run_nowhere_unless_allowed():
 
 def test_error_explains_how_to_approve_devices_for_secrets():
     why = {"web/token": {"n1": eligibility.REASON_UNAPPROVED}}
-    waits = draft(hopeless=("web",), unplaced=("not sealed to it (n1)",))
+    waits = draft(hopeless=("web",), unplaced_summary=("not sealed to it (n1)",))
     waits = msgspec.structs.replace(waits, secret_changes=SecretChanges(denied=why))
     with pytest.raises(CommandExit, match=r"`edgectl node approve`.*--yes"):
         submission.check_schedulable(waits, allow_unplaced=False)
@@ -153,7 +155,9 @@ def test_error_explains_how_to_approve_devices_for_secrets():
 def test_error_shortens_a_long_list_of_reasons():
     many = tuple(f"cannot place {number}" for number in range(1000))
     with pytest.raises(CommandExit) as caught:
-        submission.check_schedulable(draft(hopeless=("web",), unplaced=many), allow_unplaced=False)
+        submission.check_schedulable(
+            draft(hopeless=("web",), unplaced_summary=many), allow_unplaced=False
+        )
     message = str(caught.value)
     assert message.endswith("2; and 997 more; nothing was signed")
 
@@ -199,9 +203,10 @@ def test_no_confirmation_if_there_is_no_device_to_choose(made):
 
 
 def test_a_shared_reason_is_printed_once():
-    unplaced = tuple(f"cannot place shop/{name}.1: port 80 is taken (n1)" for name in "ab")
+    reasons = {"n1": "port 80 is taken"}
+    unplaced = explain_together(Unplaced(slot=f"shop/{name}.1", reasons=reasons) for name in "ab")
     with pytest.raises(CommandExit) as caught:
         submission.check_schedulable(
-            draft(hopeless=("a", "b"), unplaced=unplaced), allow_unplaced=False
+            draft(hopeless=("a", "b"), unplaced_summary=unplaced), allow_unplaced=False
         )
     assert [str(caught.value).count(each) for each in ("port 80", "a.1", "b.1")] == [1, 1, 1]

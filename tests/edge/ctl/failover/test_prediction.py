@@ -41,9 +41,13 @@ def failover_input(*names, places=("n1",), voters=(), others=None, **workload):
     )
 
 
+def describe(inputs):
+    return tuple("; ".join(each.lines) for each in prediction.describe_failover(inputs))
+
+
 def predicted(*names, **changes):
     """Return the only prediction for the workload."""
-    (result,) = prediction.describe_failover(failover_input(*names, **changes))
+    (result,) = describe(failover_input(*names, **changes))
     return result
 
 
@@ -54,9 +58,7 @@ def test_failover_none_waits_for_its_device():
 def test_per_device_workload_does_not_fail_over():
     requested = a.deployment("web", workloads=(a.workload("web", every="*"),))
     places = {Slot("web/web@n1"): NodeName("n1")}
-    result = prediction.describe_failover(
-        FailoverInput(deployment=requested, nodes=(node("n1"),), places=places)
-    )
+    result = describe(FailoverInput(deployment=requested, nodes=(node("n1"),), places=places))
     assert result == ("web: runs on every matching device, so it does not fail over",)
 
 
@@ -187,7 +189,7 @@ def test_many_sites_are_summarised_in_a_few_lines():
     names = [node(f"n{each}", site=f"s{each}") for each in range(9)]
     places = [each.name for each in names]
     requested = failover_input(*names, places=places, failover="available")
-    result = prediction.describe_failover(requested)
+    result = describe(requested)
     assert len(result) == 4
     assert result[0].startswith("web: at s0, cannot fail over")
     assert result[-1] == "web: failover is not shown for 6 more sites"
@@ -285,7 +287,7 @@ def test_failover_none_has_no_takeover():
 
 def test_per_site_workload_fails_over_within_its_site():
     requested = a.workload("web", every="site", failover="available")
-    result = prediction.describe_failover(
+    result = describe(
         FailoverInput(
             deployment=a.deployment("web", workloads=(requested,)),
             nodes=(node("n1"), node("n2"), node("s1", site="shop")),

@@ -4,6 +4,7 @@ import msgspec
 
 from edge.ctl.deploy.previews import image_pulls, plan_text
 from edge.ctl.deploy.previews.plan import make_deploy_plan
+from edge.ctl.failover.prediction import Prediction
 from edge.model import MIB
 from edge.names import NodeName, Slot
 from edge.placement import Placement
@@ -76,11 +77,11 @@ def test_prints_the_download_size_of_a_replica():
 
 def test_prints_failover_and_new_voters():
     plan = make_deploy_plan(None, a.deployment("web"), PLACED, {})
-    text = {"prospects": ("web: stays",), "voters": ("n1 votes",)}
+    text = {"prospects": (Prediction("web: moves", "twice"),), "voters": ("n1 votes",)}
     plan = msgspec.structs.replace(plan, **text)
     lines = plan_text.format_plan(plan).splitlines()
-    assert lines[-2:] == ["  voters: n1 votes", "  web: stays"]
-    assert plan_text.plan_to_json(plan)["prospects"] == ("web: stays",)
+    assert lines[-3:] == ["  voters: n1 votes", "  web: moves", "  warning: twice"]
+    assert plan_text.plan_to_json(plan)["prospects"] == ("web: moves; warning: twice",)
 
 
 def test_diff_prints_only_the_fields():

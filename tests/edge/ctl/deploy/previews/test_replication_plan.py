@@ -46,9 +46,9 @@ def preview(*workloads, nodes=NODES, approved=("n1", "n2", "n3"), before=None, t
 def test_states_the_loss_and_the_recovery_time():
     settings = Replicate(every=20, failover_after=40, max_lag=100)
     summary, split, not_a_backup = preview(replicated(replicate=settings)).prospects
-    assert all(each in summary for each in ("20 s", "43 s", "100 s"))
-    assert "strict" in split
-    assert "edgectl volumes backup" in not_a_backup
+    assert all(each in summary.text for each in ("20 s", "43 s", "100 s"))
+    assert "strict" in split.text
+    assert "edgectl volumes backup" in not_a_backup.text
 
 
 def test_no_recovery_is_promised_without_a_standby():
@@ -58,7 +58,7 @@ def test_no_recovery_is_promised_without_a_standby():
 
 def test_without_failover_it_names_the_promote_command():
     summary, _ = preview(replicated(failover="none")).prospects
-    assert "edgectl volumes promote notes/data@NODE" in summary
+    assert "edgectl volumes promote notes/data@NODE" in summary.text
 
 
 def test_strict_is_not_advised_where_it_is_refused():
@@ -77,7 +77,7 @@ def test_the_failover_prediction_names_no_standby():
     deployment = builders.deployment("notes", workloads=(replicated(),))
     inputs = prediction.FailoverInput(deployment=deployment, nodes=NODES, places={DB: "n1"})
     (line,) = prediction.describe_failover(inputs)
-    assert [each.name for each in NODES if each.name in line] == ["n1"]
+    assert [each.name for each in NODES if each.name in line.text] == ["n1"]
 
 
 @pytest.mark.parametrize(
