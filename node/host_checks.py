@@ -109,12 +109,20 @@ class HostChecks(Struct, kw_only=True):
             advice = f"boot {self.agent.device.name} with a kernel that has CONFIG_CGROUP_PIDS"
             self.agent.problems.report("process-limits", text, advice, is_limitation=True)
 
+    def _report_rootless(self) -> None:
+        summary = (
+            "Podman runs rootless, so its containers have remapped users and cannot read secrets"
+        )
+        advice = "set `podman` to the socket of a rootful Podman"
+        self.agent.emit_event("weak", "podman", f"{summary}; {advice}")
+        self.agent.problems.report("rootless", summary, advice, is_limitation=True)
+
     async def _watch_podman(self) -> None:
         """Find Podman's image folder, and check that it can run containers.
 
         The check repeats while it fails, because an administrator may install a fix.
         """
-        warning = ""
+        has_warned = False
         while True:
             self.reconciler.observation_failed.clear()
             try:
@@ -127,10 +135,9 @@ class HostChecks(Struct, kw_only=True):
                 )
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
                 facts.report_storage_limitation(info, self.agent.problems)
-                if not warning and (warning := facts.rootless_warning(info)):
-                    self.agent.emit_event("weak", "podman", warning)
-                    summary, _, advice = warning.partition("; ")
-                    self.agent.problems.report("rootless", summary, advice, is_limitation=True)
+                if not has_warned and facts.is_rootless(info):
+                    has_warned = True
+                    self._report_rootless()
             if problem != self.agent.facts.trouble:
                 self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
                 self.wakeup.site.set()  # neighbours need to know if it can take over

@@ -61,25 +61,21 @@ class Vault:
     def __init__(self, root: Path) -> None:
         self.root = root
 
-    def ensure_tmpfs(self) -> str:
-        """Ensure that the secrets folder is on a tmpfs; return a warning, or "" if none.
+    def ensure_tmpfs(self) -> None:
+        """Ensure that the secrets folder is on a tmpfs.
 
         Mounts a tmpfs if there is none, or if the existing one can be swapped out.
         Raises `ConfigError` if secrets would certainly reach a disk.
         """
         try:
             self.root.mkdir(parents=True, exist_ok=True)
-            if not self._is_memory() or self._may_swap():
+            if not self._is_memory() or self.may_swap():
                 _mount(self.root)
             self.root.chmod(FOLDER_MODE)
         except OSError as error:
             problem = f"cannot prepare {self.root} for secrets: {error.strerror}"
             raise ConfigError(problem) from error
         self._check()
-        if self._may_swap():
-            advice = "turn swap off, or mount a tmpfs there with the option noswap (Linux 6.4)"
-            return f"secrets in {self.root} may be swapped to disk: {advice}"
-        return ""
 
     def digests(self) -> dict[str, str]:
         """Map each container to the digest of its secrets, or to "" if none are written yet."""
@@ -180,7 +176,7 @@ class Vault:
         mount = self._find_mount()
         return mount is not None and mount.kind in MEMORY_FILESYSTEMS
 
-    def _may_swap(self) -> bool:
+    def may_swap(self) -> bool:
         mount = self._find_mount()
         is_pinned = mount is not None and (mount.kind == "ramfs" or "noswap" in mount.options)
         return _has_swap() and not is_pinned

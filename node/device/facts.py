@@ -201,13 +201,10 @@ def find_podman_problem(
     return ""
 
 
-def rootless_warning(info: Mapping[str, Any]) -> str:
-    """Return a warning if Podman runs rootless, or "" if it does not."""
+def is_rootless(info: Mapping[str, Any]) -> bool:
+    """Return whether Podman runs rootless."""
     security = (info.get("host") or {}).get("security") or {}
-    if not security.get("rootless"):
-        return ""
-    problem = "Podman runs rootless, so its containers have remapped users and cannot read secrets"
-    return f"{problem}; set `podman` to the socket of a rootful Podman"
+    return bool(security.get("rootless"))
 
 
 def report_storage_limitation(info: Mapping[str, Any], problems: DeviceProblems) -> None:

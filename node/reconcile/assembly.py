@@ -163,9 +163,11 @@ def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
 
 def _open_vault(agent: Agent, settings: Settings) -> Vault:
     vault = Vault(settings.run / "secrets")
-    if warning := vault.ensure_tmpfs():
-        agent.emit_event("weak", "vault", warning)
-        summary, _, advice = warning.partition(": ")
+    vault.ensure_tmpfs()
+    if vault.may_swap():
+        summary = f"secrets in {vault.root} may be swapped to disk"
+        advice = "turn swap off, or mount a tmpfs there with the option noswap (Linux 6.4)"
+        agent.emit_event("weak", "vault", f"{summary}: {advice}")
         advice = f"on {agent.device.name}: {advice}, and restart edge-node"
         agent.problems.report("secrets-swap", summary, advice, is_limitation=True)
     return vault

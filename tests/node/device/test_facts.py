@@ -137,10 +137,9 @@ def test_podman_for_another_architecture_is_a_problem():
     assert not facts.find_podman_problem(info(arch="arm"), "arm/v7", {"iptables"}.__contains__)
 
 
-def test_rootless_podman_gives_a_warning():
-    assert facts.rootless_warning(info()) == ""
-    podman_info = facts.rootless_warning({"host": {"security": {"rootless": True}}})
-    assert "cannot read secrets; set `podman` to the socket of a rootful Podman" in podman_info
+def test_detects_rootless_podman():
+    assert not facts.is_rootless(info())
+    assert facts.is_rootless({"host": {"security": {"rootless": True}}})
 
 
 def test_podman_older_than_its_api_version_is_a_problem():
