@@ -143,6 +143,11 @@ def is_missing_table_warning(text: str) -> bool:
     return text.startswith(_NO_TABLE_WARNING)
 
 
+def is_empty_wave_pause(reason: str) -> bool:
+    """Return whether an older hub stored this reason for pausing at a wave without replicas."""
+    return reason.endswith("; deploy again to choose other devices, or promote to skip the wave")
+
+
 def is_unknown_call_error(message: str) -> bool:
     """Return whether a remote call failed because the device is too old to know it."""
     return message.endswith("this device's edge-node is too old")

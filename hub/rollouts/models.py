@@ -143,6 +143,8 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     """The version of the latest operator command (such as pause) that was applied."""
     paused: str = ""
     """Why the hub paused the rollout automatically, or "" if it did not."""
+    is_wave_empty: bool = False
+    """Whether the cause of that pause is that the wave has no replica to test."""
     accused: tuple[str, ...] = ()
     """The replicas whose failure made the hub pause the rollout."""
     failing: tuple[str, ...] = ()

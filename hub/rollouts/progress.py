@@ -70,7 +70,7 @@ def update_progress_deadline(
         return replace(memory, is_timed=False), None
     if not memory.is_timed:
         memory = replace(memory, is_timed=True, progress_at=inputs.now)
-    active = _active_units(inputs, windows)
+    active = active_units(inputs, windows)
     if not active and _revoked_wave_devices(inputs):
         return memory, inputs.now
     started = _start_times(inputs, active)
@@ -109,7 +109,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
     rollout = inputs.rollout
     scope = inputs.scope
-    active = _active_units(inputs, windows)
+    active = active_units(inputs, windows)
     if not active:
         revoked = _revoked_wave_devices(inputs)
         cause = f"{join_truncated(revoked)} {'were' if revoked[1:] else 'was'} revoked, so "
@@ -125,9 +125,9 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
 def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
     """End a pause that an empty wave caused, once the wave has a replica to test again."""
     memory = inputs.memory
-    is_empty = memory.paused.endswith(_empty_wave_reason(inputs))
-    is_refilled = is_empty and (awaits_health_checks(inputs) or offline_pending_replicas(inputs))
-    return replace(memory, paused="", is_timed=False) if is_refilled else memory
+    if memory.is_wave_empty and (awaits_health_checks(inputs) or offline_pending_replicas(inputs)):
+        return replace(memory, paused="", is_wave_empty=False, is_timed=False)
+    return memory
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:
@@ -203,11 +203,11 @@ def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
     if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
         return False
     is_closed = any(at != inputs.now for at in windows.values())
-    is_active = bool(_active_units(inputs, windows))
+    is_active = bool(active_units(inputs, windows))
     return is_active or not (is_closed or offline_pending_replicas(inputs))
 
 
-def _active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:
+def active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:
     """Return the replicas that are being updated, or may start their update now."""
     scope = inputs.scope
     awaited = _awaited(inputs, inputs.memory.wave)

@@ -87,7 +87,14 @@ def _apply_control(inputs: RolloutInput) -> RolloutProgress:
     if control.action not in {"resume", "promote"}:
         return memory
     harmless = (*memory.harmless, *memory.accused)
-    return replace(memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now)
+    return replace(
+        memory,
+        paused="",
+        is_wave_empty=False,
+        accused=(),
+        harmless=harmless,
+        progress_at=inputs.now,
+    )
 
 
 def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> RolloutProgress:
@@ -103,7 +110,8 @@ def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> Ro
     reason = _failure_reason(scope, blamed)
     if inputs.rollout.on_failure == "rollback":
         return replace(memory, verdict="failed", reason=reason, changing={})
-    return replace(memory, paused=reason, accused=tuple(unit.slot for unit in blamed))
+    accused = tuple(unit.slot for unit in blamed)
+    return replace(memory, paused=reason, is_wave_empty=False, accused=accused)
 
 
 def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> str:
@@ -189,7 +197,8 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     if deadline is not None and deadline <= inputs.now:
         halted = progress.stall_reason(inputs, windows)
         deadline = None
-        updated = replace(updated, paused=halted)
+        is_empty = not progress.active_units(inputs, windows)
+        updated = replace(updated, paused=halted, is_wave_empty=is_empty)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
     candidates = inputs.scope.units if inputs.knows_online_devices and not is_held else ()

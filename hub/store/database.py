@@ -22,7 +22,7 @@ import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
-from edge import decoding, files
+from edge import decoding, files, legacy_status
 from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import kinds
@@ -379,6 +379,8 @@ def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
     memory = decoding.try_decode(row["memory"], RolloutProgress)
     if memory is None:
         return None
+    if legacy_status.is_empty_wave_pause(memory.paused):
+        memory = msgspec.structs.replace(memory, is_wave_empty=True)
     return RolloutRecord(version=row["version"], memory=memory)
 
 

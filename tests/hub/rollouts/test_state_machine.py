@@ -241,6 +241,12 @@ def test_waits_for_an_offline_canary_without_a_deadline() -> None:
     assert result.memory.reason == "waiting for n1: offline"
 
 
+def test_pause_at_an_empty_wave_ends_when_the_wave_has_a_replica() -> None:
+    memory = state_machine.step(CANARY, after(*ALL[1:]), fleet(*ALL[1:]), LATER).memory
+    assert memory.paused
+    assert not state_machine.step(CANARY, memory, fleet(*ALL), LATER + 1).memory.paused
+
+
 def test_empty_first_wave_pauses_the_rollout() -> None:
     memory = after(*ALL[1:])
     result = state_machine.step(CANARY, memory, fleet(*ALL[1:]), LATER)

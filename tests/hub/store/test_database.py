@@ -345,6 +345,18 @@ def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) ->
     assert (result.version, result.memory) == (3, memory)
 
 
+def test_recognises_an_older_hubs_pause_at_an_empty_wave(store: OpenDatabase) -> None:
+    reason = (
+        "no device in wave 1 can run health checks on revision 2;"
+        " deploy again to choose other devices, or promote to skip the wave"
+    )
+    opened = store()
+    for name, paused in (("empty", reason), ("failed", "web.1 failed")):
+        memory = RolloutProgress(since=1.0, progress_at=2.0, paused=paused)
+        opened.commit(WriteBatch(rollouts={name: RolloutRecord(version=2, memory=memory)}))
+    assert [name for name, e in opened.rollouts().items() if e.memory.is_wave_empty] == ["empty"]
+
+
 def test_skips_a_damaged_rollout_record(store: OpenDatabase) -> None:
     opened = store()
     memory = RolloutProgress(since=1.0, progress_at=2.0)
