@@ -26,6 +26,7 @@ from random import SystemRandom
 from urllib.parse import urlsplit
 
 from edge import __version__
+from edge.async_events import wait_for_any, wait_for_event
 from edge.errors import ConfigError, EdgeError
 from edge.names import FleetName
 from edge.trust import hubkeys
@@ -40,7 +41,6 @@ from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard.service import DashboardService
 from hub.intake import adoption
-from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import identity
 from hub.leader_election.candidate import LeaderCandidate, LeaderContext
@@ -229,7 +229,7 @@ async def _serve(
                 *([leader.watch_hub_membership(writer)] if leader else ()),
             )
             tasks = [group.create_task(loop) for loop in loops]
-            await _wait_for_any(stop, writer.replaced)
+            await wait_for_any(stop, writer.replaced)
             api.poll.close()
             for task in tasks:
                 task.cancel()
@@ -241,15 +241,6 @@ def _stop_signal() -> asyncio.Event:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     return stop
-
-
-async def _wait_for_any(*events: asyncio.Event) -> None:
-    tasks = [asyncio.ensure_future(event.wait()) for event in events]
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
 
 
 async def _flush_loop(writer: StateWriter) -> None:

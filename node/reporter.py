@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import structs, to_builtins
 
 from edge import conditions
+from edge.async_events import wait_for_any
 from edge.documents import Report
 from edge.errors import StoreError
 from edge.model import ReplicaStatus, VolumeStatus
@@ -162,13 +163,7 @@ class StatusReporter:
 
     async def _wait_for_report(self, *events: asyncio.Event) -> None:
         """Wait until something has changed, or until a periodic status report is due."""
-        waiting = [asyncio.ensure_future(event.wait()) for event in events]  # noqa: TID251
-        interval = self._daemon.settings.uplink_profile.report_every
-        try:
-            await asyncio.wait(waiting, timeout=interval, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for task in waiting:
-                task.cancel()
+        await wait_for_any(*events, seconds=self._daemon.settings.uplink_profile.report_every)
 
     async def _send_report(self) -> bool:
         report = await self.build_report()

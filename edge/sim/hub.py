@@ -12,6 +12,7 @@ from typing import Any, TypeVar, Unpack, cast
 
 from edge import envelope, topics
 from edge.api.bundles import SiteExport
+from edge.async_events import wait_for_event
 from edge.documents import Document
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage, PublishResult
@@ -30,7 +31,6 @@ from hub.fleet import devices
 from hub.intake.adoption import AttachHubRequest
 from hub.intake.bundles import DocumentBatchResult
 from hub.intake.mqtt import MessageHandler
-from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import BatchResponse, StateWriter
 from hub.keys import authority
 from hub.keys.identity import HubIdentity

@@ -7,13 +7,14 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from edge.api.blobs import UPGRADE_USER, BlobQuery, FollowerReport, ImageStore
+from edge.async_events import wait_for_event
 from edge.errors import RequestError
 from hub.blobs import downloads, inventory, retention
 from hub.blobs.collector import COLLECTION_INTERVAL, GarbageCollector
 from hub.blobs.jobs import VerifyFile
 from hub.blobs.scrub import ScrubSchedule
 from hub.blobs.supervisor import BlobWorker
-from hub.intake.work_queue import ChangeNotifier, wait_for_event
+from hub.intake.work_queue import ChangeNotifier
 from hub.intake.writer import StateWriter
 
 FOLLOWER_WAIT = 20.0

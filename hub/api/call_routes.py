@@ -15,6 +15,7 @@ from starlette.responses import Response
 from edge import audit, decoding, envelope
 from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
+from edge.async_events import wait_for_event
 from edge.errors import RequestError, WireError
 from edge.names import Counter
 from edge.remote import frames, handshake
@@ -25,7 +26,6 @@ from hub.api.permissions import Access
 from hub.api.polling import LongPoller
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
-from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import readers
 from hub.store.records import WriteBatch

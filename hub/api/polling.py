@@ -15,8 +15,9 @@ from msgspec import Struct
 
 from edge.api.nodes import Nodes
 from edge.api.telemetry import Figures
+from edge.async_events import wait_for_event
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
-from hub.intake.work_queue import ChangeNotifier, wait_for_event
+from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView
 
 LONG_POLL_REFRESH_INTERVAL = 5.0

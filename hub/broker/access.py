@@ -16,13 +16,13 @@ from pathlib import Path
 from msgspec import Struct, field
 
 from edge import files, tls
+from edge.async_events import wait_for_event
 from edge.errors import TrustError, Unreachable
 from edge.mqtt.connection import MqttSettings
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 from hub.broker import mosquitto
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto
-from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import authority, enrolment
 from hub.keys.enrolment import IssuedCertificate

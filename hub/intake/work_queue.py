@@ -6,7 +6,6 @@ takes all pending work and then reads the current state itself.
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import suppress
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -135,10 +134,3 @@ class ChangeNotifier:
         Call this before reading the state, so that no change is missed.
         """
         return self._next
-
-
-async def wait_for_event(event: asyncio.Event, seconds: float) -> None:
-    """Wait until an event is set, but no longer than ``seconds``."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await event.wait()
