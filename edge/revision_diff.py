@@ -16,7 +16,7 @@ from edge.documents import Deployment
 from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
-from edge.text_utils import join_truncated, pluralise
+from edge.text_utils import format_host_for_url, join_truncated, pluralise
 
 DiffKind = Literal["added", "removed", "changed"]
 DIGEST_CHARS_SHOWN = 12  # enough to compare by eye
@@ -107,7 +107,7 @@ def format_port(port: Port) -> str:
 
 def format_host_port(port: Port) -> str:
     """Format the host side of a published port: ``8095``, ``127.0.0.1:8095``."""
-    address = f"[{port.address}]" if ":" in port.address else port.address
+    address = format_host_for_url(port.address)
     return f"{address}:{port.host}" if address else str(port.host)
 
 

@@ -171,6 +171,11 @@ def quoted_command(text: str) -> str:
     return match[1] if match else ""
 
 
+def format_host_for_url(host: str) -> str:
+    """Put an IPv6 address in brackets, so that a port can follow; leave other hosts unchanged."""
+    return f"[{host}]" if ":" in host else host
+
+
 def pluralise(count: int, noun: str) -> str:
     """Return a count with its noun: ``1 device``, ``2 devices``."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

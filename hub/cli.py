@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from edge import debug_log
 from edge.errors import ConfigError, EdgeError
+from edge.text_utils import format_host_for_url
 from edge.units import DAY
 from hub import settings
 from hub.settings import SETTINGS_FILE, Settings
@@ -374,7 +375,7 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
     api = config.api_address
     name = hostname.find_dns_name(local) if local and api.host in settings.WILDCARD_HOSTS else ""
     host = name or next(iter(config.listen_addresses(local)), settings.LOOPBACK[0])
-    return replace(config, url=f"https://{settings.format_host_for_url(host)}:{api.port}")
+    return replace(config, url=f"https://{format_host_for_url(host)}:{api.port}")
 
 
 def _parse_root_fingerprint(text: str | None) -> str:

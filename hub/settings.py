@@ -20,6 +20,7 @@ from edge.settings import (
     invalid_setting_error,
     parse_number,
 )
+from edge.text_utils import format_host_for_url
 from edge.units import GIB, MIB
 
 SETTINGS_FILE = "hub.toml"
@@ -252,11 +253,6 @@ def redact_database_url(url: str) -> str:
     """Return a database URL without its password and options, safe for logs."""
     bare = re.split(r"[?& ]?\w*password=", url)[0]
     return re.sub(r"(://[^:@/]*):.*@", r"\1@", bare).partition("?")[0]
-
-
-def format_host_for_url(host: str) -> str:
-    """Return a host as written in a URL, with brackets around an IPv6 address."""
-    return f"[{host}]" if ":" in host else host
 
 
 def _split_address(url: str, original: str) -> tuple[str, int | None]:

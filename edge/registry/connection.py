@@ -12,6 +12,7 @@ from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
 
 from edge.errors import EdgeError, Unreachable, WireError
+from edge.text_utils import format_host_for_url
 from edge.web import client
 from edge.web.proxies import Proxy
 
@@ -37,7 +38,7 @@ class Origin(NamedTuple):
 
     def __str__(self) -> str:
         """Return ``https://host:port``, omitting a default port."""
-        host = f"[{self.host}]" if ":" in self.host else self.host
+        host = format_host_for_url(self.host)
         is_default = self.port == client.DEFAULT_PORTS[self.scheme]
         return f"{self.scheme}://{host}{'' if is_default else f':{self.port}'}"
 

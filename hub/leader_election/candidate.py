@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from edge.errors import ConfigError, StoreAway
+from edge.text_utils import format_host_for_url
 from edge.trust import hubkeys
 from hub import settings
 from hub.api import server
@@ -113,7 +114,7 @@ class LeaderCandidate:
             follower = FollowerStateLoader(store, self._check(store))
             host = _own_address(api.host, postgres.local_socket_address)
             with server.bind(api.host, api.port) as listener:
-                address = f"{settings.format_host_for_url(host)}:{api.port}"
+                address = f"{format_host_for_url(host)}:{api.port}"
                 postgres.register_hub(address)
                 heartbeat = HubHeartbeat(postgres)
                 proxy = LeaderProxy(heartbeat, address, self.log)

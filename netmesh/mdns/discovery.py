@@ -25,6 +25,7 @@ from msgspec import Struct, field
 from edge import names, workers
 from edge.errors import ConfigError
 from edge.names import LABEL_MAX, FleetName
+from edge.text_utils import format_host_for_url
 from edge.workers import Worker
 from netmesh import addresses, netlink
 
@@ -199,7 +200,7 @@ async def _respond(announcement: HubAnnouncement, own: tuple[str, ...]) -> None:
 
 
 def _url(address: str, port: int) -> str:
-    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
+    return f"https://{format_host_for_url(address)}:{port}"
 
 
 if __name__ == "__main__":

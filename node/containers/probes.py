@@ -19,6 +19,7 @@ from edge.mqtt import dial
 from edge.mqtt.dial import DialTarget
 from edge.services import egress
 from edge.services.egress import HTTP_PORT, LOOPBACK, EgressPolicy
+from edge.text_utils import format_host_for_url
 from node.containers import secret_mounts
 from node.containers.replica import Container
 from node.containers.runtime import Runtime
@@ -122,7 +123,7 @@ async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
 async def _probe_http(url: str, target: DialTarget, streams: TcpStreamPair) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    host = f"[{target.host}]" if ":" in target.host else target.host
+    host = format_host_for_url(target.host)
     request = f"GET {path} HTTP/1.1\r\nHost: {host}:{target.port}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     reader, writer = streams

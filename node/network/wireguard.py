@@ -15,6 +15,7 @@ from socket import AF_INET, SOCK_DGRAM, socket
 from msgspec import Struct
 
 from edge.errors import RuntimeFailure
+from edge.text_utils import format_host_for_url
 from node.network import commands, peers
 from node.network.peers import TunnelPeer
 
@@ -165,7 +166,7 @@ class WireGuardInterface:
             lines += ["[Peer]", f"PublicKey = {public}"]
             lines.append(f"AllowedIPs = {', '.join(allowed)}")
             if address := peer.address:
-                host = f"[{address}]" if ":" in address else address
+                host = format_host_for_url(address)
                 lines.append(f"Endpoint = {host}:{peer.port or self._port}")
             if peer.port:
                 lines.append(f"PersistentKeepalive = {KEEPALIVE_INTERVAL}")

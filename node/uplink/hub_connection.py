@@ -27,6 +27,7 @@ from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
 from edge.mqtt.messages import ConnectionState, NodeStatus
 from edge.names import FleetName, NodeName
 from edge.telemetry import messages
+from edge.text_utils import format_host_for_url
 from netmesh import addresses, netlink
 from node.desired.agent import Agent
 from node.desired.report_size import fit_report
@@ -146,7 +147,7 @@ class HubConnection(Struct, kw_only=True):
         if self._proxy is None:
             return ""
         host, port = self._proxy
-        return f"https://{f'[{host}]' if ':' in host else host}:{port - 1}"
+        return f"https://{format_host_for_url(host)}:{port - 1}"
 
     async def run(self) -> None:
         """Maintain the connection until cancelled; containers do not depend on it."""

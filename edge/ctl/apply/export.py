@@ -22,6 +22,7 @@ from edge.model.replication import Replicate
 from edge.placement import ports, slot_kinds, volumes
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
+from edge.text_utils import format_host_for_url
 from edge.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
@@ -134,7 +135,7 @@ def _image(image: Image) -> str:
 
 
 def _port(port: Port) -> str:
-    address = f"[{port.address}]" if ":" in port.address else port.address
+    address = format_host_for_url(port.address)
     return revision_diff.format_port(msgspec.structs.replace(port, address=address))
 
 

@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edge.errors import ConfigError, TrustError, Unreachable
+from edge.text_utils import format_host_for_url
 from edge.web import addresses, client, proxies
 
 CONNECT_TIMEOUT = 5.0  # seconds
@@ -54,7 +55,7 @@ class ServerAddress(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         """Return ``https://host:port``."""
-        host = f"[{self.host}]" if ":" in self.host else self.host
+        host = format_host_for_url(self.host)
         return f"{self.scheme}://{host}:{self.port}"
 
 

@@ -21,6 +21,7 @@ from edge.ctl.compose.models import (
     manifest_fields,
 )
 from edge.manifest.converters import PORTS_MAX
+from edge.text_utils import format_host_for_url
 
 _RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 _ADVICE = 'write "8080:80", with the host port first'
@@ -50,7 +51,7 @@ class PortMapping(msgspec.Struct, frozen=True, kw_only=True):
         return self.format_side(self.container) + suffix
 
     def __str__(self) -> str:
-        address = f"[{self.address}]" if ":" in self.address else self.address
+        address = format_host_for_url(self.address)
         return f"{address and f'{address}:'}{self.format_side(self.host)}:{self.container_side}"
 
     def covers(self, other: "PortMapping") -> bool:
