@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 
 from edge import replicated_data
 from edge.api.nodes import NodeRow
-from edge.documents import Deployment
 from edge.health.problems import Kind, Problem, deployment_subject, device_subject
 from edge.health.rows import FleetRows
 from edge.names import deployment_of
@@ -63,7 +62,8 @@ def _diverged_volumes(rows: FleetRows) -> Iterator[Problem]:
             if volumes.workloads_owning_volume(deployment.workloads, stored.volume):
                 continue
             name = f"{stored.deployment}/{stored.volume}@{device.name}"
-            origin = f"{stored.deployment}/{_origin(deployment, stored.volume)}@{device.name}"
+            original = data_moves.original_volume_name(stored.volume, deployment.workloads)
+            origin = f"{stored.deployment}/{original}@{device.name}"
             yield Problem(
                 Kind.VOLUME_DIVERGED,
                 deployment_subject(name, device.site),
@@ -71,12 +71,6 @@ def _diverged_volumes(rows: FleetRows) -> Iterator[Problem]:
                 f"volume {name} has diverged: it may have writes that the running replica lacks",
                 replicated.version_advice(origin),
             )
-
-
-def _origin(deployment: Deployment, diverged: str) -> str:
-    mounted = sorted(name for each in deployment.workloads for name in volumes.named_volumes(each))
-    stem = diverged.rpartition("-diverged-")[0]
-    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), stem)
 
 
 def check_replication(rows: FleetRows) -> Iterator[Problem]:

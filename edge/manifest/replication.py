@@ -103,7 +103,7 @@ def _volume_errors(
     if not any(map(volumes.writable_mount_sources, unit)):
         advice = 'write volumes = ["data:/path/in/container"], or remove `replicate`'
         yield at.error(f"cannot replicate without a writable named volume: {advice}")
-    mounted = {name for member in unit for name in volumes.named_volumes(member)}
+    mounted = volumes.all_named_volumes(unit)
     for other in (each for each in workloads if each.run is None and each not in unit):
         if shared := mounted & volumes.named_volumes(other):
             problem = f"cannot replicate volume {min(shared)}, which {other.name} also mounts"

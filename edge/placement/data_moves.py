@@ -96,6 +96,13 @@ def is_diverged_volume(volume: str) -> bool:
     return _DIVERGED_SUFFIX.search(volume) is not None
 
 
+def original_volume_name(diverged: str, workloads: Iterable[Workload]) -> str:
+    """Return a diverged volume's former name, which may have been shortened to fit the suffix."""
+    mounted = volumes.all_named_volumes(workloads)
+    matches = (name for name in mounted if diverged_versions(name, [diverged]))
+    return min(matches, default=diverged.rpartition("-diverged-")[0])
+
+
 def diverged_versions(volume: str, stored: Iterable[str]) -> tuple[str, ...]:
     """Return those of a deployment's ``stored`` volumes that are diverged versions of one."""
     numbered = ((e, int(e.rpartition("-")[2])) for e in stored if is_diverged_volume(e))

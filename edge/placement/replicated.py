@@ -81,7 +81,7 @@ def replicated_volumes(deployment: Request, slot: str) -> frozenset[str]:
     for owner in (each for each in deployment.workloads if each.replicate):
         unit = data_moves.replicated_workloads(deployment, owner)
         if any(each.name == workload_of(slot) for each in unit):
-            return frozenset(name for each in unit for name in volumes.named_volumes(each))
+            return volumes.all_named_volumes(unit)
     return frozenset()
 
 

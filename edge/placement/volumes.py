@@ -16,6 +16,11 @@ def named_volumes(workload: Workload) -> frozenset[str]:
     return frozenset(source for source in sources if not source.startswith("/"))
 
 
+def all_named_volumes(workloads: Iterable[Workload]) -> frozenset[str]:
+    """Return the named volumes that any of the workloads mounts."""
+    return frozenset(name for each in workloads for name in named_volumes(each))
+
+
 def seeds_by_volume(workloads: Iterable[Workload]) -> dict[str, Folder]:
     """Return the initial contents of a deployment's seeded volumes."""
     return {volume: folder for each in workloads for volume, folder in each.seeds.items()}

@@ -128,7 +128,7 @@ def _with_lost_target_advice(
         intact = (e for e in source.data or () if row.slot in e.slots and not e.is_damaged)
         if any(each.role == "copy" or each.move == "handed-over" for each in intact):
             unit = data_moves.replicated_workloads(deployment, workload)
-            volume = min((v for e in unit for v in volumes.named_volumes(e)), default="VOLUME")
+            volume = min(volumes.all_named_volumes(unit), default="VOLUME")
             promotion = Promotion(f"{deployment.name}/{volume}", source.name)
             commands = [promotion.command]
             if source.scheduling != "active":

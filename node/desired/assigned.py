@@ -145,7 +145,7 @@ def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: Placemen
     if not (planned and workload and workload.replicate) or planned.term >= place.term:
         return False
     own = volumes.named_volumes(workload)
-    return all(own.isdisjoint(volumes.named_volumes(each)) for each in newest.workloads)
+    return own.isdisjoint(volumes.all_named_volumes(newest.workloads))
 
 
 def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:

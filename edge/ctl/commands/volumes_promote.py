@@ -24,7 +24,7 @@ from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.ctl.waiting.promotion import PromotionTracker
 from edge.documents import Deployment
 from edge.placement import data_moves, slot_kinds
-from edge.placement.volumes import named_volumes
+from edge.placement.volumes import all_named_volumes
 from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
 from edge.units import MIB
 
@@ -234,7 +234,7 @@ def _describe_loss(
 def _refuse_diverged(
     deployment: Deployment, request: PromoteVolumeRequest, node: str, listing: FleetVolumes
 ) -> None:
-    is_mounted = any(request.volume in named_volumes(each) for each in deployment.workloads)
+    is_mounted = request.volume in all_named_volumes(deployment.workloads)
     if data_moves.is_diverged_volume(request.volume) and not is_mounted:
         problem = f"cannot promote {request.title} on {node}: it has diverged"
         command = versions.promote_command(volumes.find_volume(listing, request))

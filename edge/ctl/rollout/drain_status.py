@@ -198,7 +198,7 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     places = join_truncated(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
-    named = sorted({name for each in deployment.workloads for name in volumes.named_volumes(each)})
+    named = sorted(volumes.all_named_volumes(deployment.workloads))
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
         *([f"its secrets are removed from devices: {join_truncated(secrets)}"] if secrets else ()),

@@ -185,7 +185,7 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
     needs_approval = has_data(fleet, unit) or _secrets(fleet, unit)
     if needs_approval and not _is_approved(fleet, unit[0], name):
         return f"{name} is not approved to receive data; run `edgectl node approve {name}`"
-    mounted = {volume for e in fleet.workloads(unit) for volume in volumes.named_volumes(e)}
+    mounted = volumes.all_named_volumes(fleet.workloads(unit))
     for slot in _replicas_on(fleet, name, deployment.name):
         if shared := sorted(mounted & volumes.named_volumes(fleet.current[slot].workload)):
             return f"{slot} on {name} already uses a volume named {join_truncated(shared)}"

@@ -11,7 +11,7 @@ from edge.ctl.volumes.rows import FleetVolumes, PointRow
 from edge.documents import Deployment
 from edge.model.replication import DataStatus
 from edge.names import deployment_of
-from edge.placement.volumes import named_volumes, writable_mount_sources
+from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_duration
 
@@ -61,7 +61,7 @@ def find_update_points(
     for point in listing.restore_points:
         if point.deployment == deployment.name and point.before == "update":
             by_volume.setdefault((sites[point.node], point.volume), []).append(point)
-    mounted = {volume for each in deployment.workloads for volume in named_volumes(each)}
+    mounted = all_named_volumes(deployment.workloads)
     units: list[list[PointRow]] = []
     for site, volume in sorted(by_volume, key=lambda key: (key[1] not in mounted, key)):
         points = by_volume[site, volume]

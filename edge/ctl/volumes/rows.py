@@ -10,7 +10,6 @@ from msgspec import Struct
 
 from edge.model.replication import PointReason
 from edge.placement import data_moves
-from edge.placement.volumes import named_volumes
 from edge.remote.bodies import ListedVolume, VolumeListing
 from edge.trust import Ledger
 
@@ -181,13 +180,10 @@ def _version_id(*parts: str) -> str:
 
 def _guess_origin(volume: ListedVolume, ledger: Ledger) -> tuple[str, str]:
     """Return the former name and the number of a diverged volume that has no label."""
-    stem, _, number = volume.volume.rpartition("-diverged-")
+    number = volume.volume.rpartition("-diverged-")[2]
     deployment = ledger.deployments.get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
-    mounted = sorted(name for each in workloads for name in named_volumes(each))
-    # A long name was shortened to make room for the suffix.
-    matches = (name for name in mounted if data_moves.diverged_versions(name, [volume.volume]))
-    return next(matches, stem), number
+    return data_moves.original_volume_name(volume.volume, workloads), number
 
 
 def _state(volume: ListedVolume, ledger: Ledger) -> str:

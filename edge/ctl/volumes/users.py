@@ -8,7 +8,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
-from edge.placement.volumes import named_volumes, workloads_owning_volume
+from edge.placement.volumes import all_named_volumes, named_volumes, workloads_owning_volume
 from edge.remote.bodies import VolumeRequest
 
 
@@ -73,7 +73,7 @@ def unit_volumes(
     deployment: str, unit: Sequence[Workload], slots: Sequence[str], nodes: Sequence[NodeRow]
 ) -> set[str]:
     """Return a unit's named and anonymous volumes, and those kept from its earlier revisions."""
-    named = {volume for each in unit for volume in named_volumes(each)}
+    named = all_named_volumes(unit)
     volumes = set(named)
     for node in nodes:
         volumes.update(e.volume for e in node.volumes or () if e.from_image and e.slot in slots)

@@ -19,7 +19,7 @@ def without_archives(request: DeployRequest, reason: str) -> DeployRequest:
     problem = f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all), and {reason}"
     local = dict(request.local_folders)
     workloads = []
-    taken = {name for each in request.workloads for name in volumes.named_volumes(each)}
+    taken = volumes.all_named_volumes(request.workloads)
     seeded = [k for k, e in volumes.seeds_by_volume(request.workloads).items() if e.archive]
     for volume in seeded:
         local[volume] = LocalFolder(local[volume].path, problem, local[volume].is_read_only)

@@ -1,6 +1,6 @@
 """Warnings about data that a deploy would leave behind, expose or take over."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from itertools import combinations
 
 from msgspec.structs import replace
@@ -100,7 +100,7 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
 def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
     remaining = inputs.new_workloads
-    mounted = _named_volumes(inputs.after.workloads)
+    mounted = volumes.all_named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
     if not (gone or has_new):
@@ -129,7 +129,7 @@ def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterato
 
 def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
-    mounted = _named_volumes(inputs.after.workloads)
+    mounted = volumes.all_named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
     targets |= {target for each in inputs.after.workloads for target in each.mounts}
     for workload in inputs.old_workloads.values():
@@ -194,11 +194,9 @@ def replaced_project_warning(before: Deployment | None, after: Deployment) -> st
     if not removed or any(workload.name in removed for workload in after.workloads):
         return ""
     effect = f"this removes every workload of {before.name} ({join_truncated(sorted(removed))})"
-    if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
+    if reused := volumes.all_named_volumes(before.workloads) & volumes.all_named_volumes(
+        after.workloads
+    ):
         effect += f", and the new ones take over its volumes ({join_truncated(sorted(reused))})"
     advice = "If this is a different project, set another `name` at the top of its file"
     return f"warning: {effect}. {advice}."
-
-
-def _named_volumes(workloads: Iterable[Workload]) -> set[str]:
-    return {name for workload in workloads for name in volumes.named_volumes(workload)}

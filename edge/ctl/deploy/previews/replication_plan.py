@@ -192,6 +192,6 @@ def _units_by_volume(deployment: Deployment) -> dict[str, set[str]]:
     units = {}
     for owner in (each for each in deployment.workloads if each.replicate):
         unit = data_moves.replicated_workloads(deployment, owner)
-        for name in (name for each in unit for name in volumes.named_volumes(each)):
+        for name in volumes.all_named_volumes(unit):
             units[name] = {each.name for each in unit}
     return units

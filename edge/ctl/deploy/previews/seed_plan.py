@@ -131,7 +131,7 @@ def _replaces_sent_folder(inputs: ImpactInput, volume: str, source: LocalFolder)
     places = {
         (w.name, e.target) for w in inputs.after.workloads for e in w.volumes if e.source == volume
     }
-    is_new = not any(volume in volumes.named_volumes(each) for each in before)
+    is_new = volume not in volumes.all_named_volumes(before)
     is_same_folder = any(f"/{source.path}".endswith(f"/{each}") for each in sent.values())
     return bool(places & sent.keys()) or (is_new and is_same_folder and bool(source.problem))
 
