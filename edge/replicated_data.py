@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import VolumeStatus, Workload
+from edge.model import Workload
 from edge.model.replication import CopyStatus, DataStatus
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import colocation, replicated, volumes
@@ -24,7 +24,6 @@ class DeviceData(Struct, frozen=True, kw_only=True):
     report_age: float
     """Seconds since the hub received the report."""
     data: Sequence[DataStatus] = ()
-    volumes: Sequence[VolumeStatus] = ()
 
 
 class ReplicatedUnit(Struct, frozen=True, kw_only=True):

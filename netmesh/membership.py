@@ -113,7 +113,6 @@ class Membership:
             transport=self.transport,
             neighbours=self.neighbours,
             next_at=self.started_at + self.rng.uniform(0, PROBE_INTERVAL),
-            answered_at=self.started_at,
         )
 
         self.handshakes = HandshakeSender(rng=rng, transport=self.transport, neighbours=neighbours)

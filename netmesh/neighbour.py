@@ -85,6 +85,7 @@ class Neighbour(Struct, kw_only=True):
     reason: str = "not seen since startup"
     heard_at: float = NEVER_TIMESTAMP
     answered_at: float = NEVER_TIMESTAMP
+    """When the neighbour last replied to a probe, which proves two-way contact."""
     answered_directly_at: float = NEVER_TIMESTAMP
     probed_directly_at: float = NEVER_TIMESTAMP
     lost_at: float = NEVER_TIMESTAMP
@@ -217,7 +218,6 @@ class Neighbour(Struct, kw_only=True):
             state=self.state,
             since=self.since,
             heard_at=self.heard_at,
-            answered_at=self.answered_at,
             lost_at=self.lost_at,
             confirmed_at=self.confirmed_at,
             path=self.path,

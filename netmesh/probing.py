@@ -83,7 +83,6 @@ class Prober(Struct, kw_only=True):
     """Probes that have not timed out yet."""
     overdue: dict[int, PendingProbe] = field(default_factory=dict)
     """Probes that have timed out, roughly in the order of their deadlines."""
-    answered_at: float = NEVER_TIMESTAMP
     _number: int = 0
     _misses: int = 0
     _missing_since: float = NEVER_TIMESTAMP
@@ -161,7 +160,6 @@ class Prober(Struct, kw_only=True):
         if probe is None or probe.device != sender.device:
             return
         del probes[number]
-        self.answered_at = now
         self._misses = 0
         self.health = max(0.0, self.health - 0.1)
         if probe.route.via == "direct":

@@ -48,8 +48,6 @@ class Peer(Struct, frozen=True, kw_only=True):
     """When the peer entered its current state."""
     heard_at: float = NEVER_TIMESTAMP
     """When the peer's newest datagram arrived, on any path."""
-    answered_at: float = NEVER_TIMESTAMP
-    """When the peer last replied to a probe, which proves two-way contact."""
     lost_at: float = NEVER_TIMESTAMP
     """When two-way contact with the peer was last lost for more than a brief pause."""
     confirmed_at: float = NEVER_TIMESTAMP

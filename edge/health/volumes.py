@@ -111,7 +111,6 @@ def _device_data(rows: FleetRows, devices: Iterable[NodeRow]) -> list[DeviceData
             is_reporting=row.reporting,
             report_age=rows.now - rows.reported_at.get(row.name, row.last_seen),
             data=row.data or (),
-            volumes=row.volumes or (),
         )
         for row in devices
     ]

@@ -38,7 +38,6 @@ UNSENT_PACKETS_MAX = 1024  # packets paho may hold for a broker that does not re
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
 FAILURE_REASON_CODE = 0x80
-SESSION_TAKEN_OVER = 0x8E
 DISCONNECT_WITH_WILL = 0x04
 UNSUPPORTED_VERSION_CODE = 0x84
 SEND_RETAINED, SKIP_RETAINED = 0, 2  # retain handling, MQTT 5.0 section 3.8.3.1
@@ -238,7 +237,6 @@ class MqttConnection:
         event = Disconnected(
             reason=reason,
             is_refusal=is_refusal,
-            is_takeover=code == SESSION_TAKEN_OVER,
             lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
         )
         self.ended.set_result(event)

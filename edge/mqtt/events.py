@@ -29,9 +29,6 @@ class Disconnected(Struct, frozen=True, kw_only=True):
 
     A retry alone will then not help. False if the broker did not respond.
     """
-    is_takeover: bool = False
-    """Whether another client connected with the same id: two machines share a key, or
-    the hub is evicting this one."""
     lacks_mqtt5: bool = False
     """Whether the broker rejected the protocol version."""
 

@@ -16,20 +16,16 @@ from edge.names import NodeName, Slot
 
 
 def sort_failover_candidates(
-    slot: Slot,
-    candidates: Iterable[str],
-    owners: Mapping[Slot, str],
-    device_ids: Mapping[NodeName, str] | None = None,
+    slot: Slot, candidates: Iterable[str], owners: Mapping[Slot, str]
 ) -> tuple[str, ...]:
     """Return the eligible devices in the order in which they take over a replica.
 
-    ``candidates`` and the values of ``owners`` are device ids, or else device names
-    that ``device_ids`` maps to ids.
+    ``candidates`` and the values of ``owners`` are device ids.
     """
     group = spread_group(slot)
     siblings = (other for other in owners if other != slot and spread_group(other) == group)
     replicas = Counter(owners[other] for other in siblings if group)
-    return sort_by_replica_count(slot, candidates, replicas, device_ids)
+    return sort_by_replica_count(slot, candidates, replicas)
 
 
 def spread_group(slot: Slot) -> str:
@@ -43,7 +39,10 @@ def sort_by_replica_count(
     replicas: Counter[str],
     device_ids: Mapping[NodeName, str] | None = None,
 ) -> tuple[str, ...]:
-    """Return the takeover order, given each device's replicas of the same `spread_group`."""
+    """Return the takeover order, given each device's replicas of the same `spread_group`.
+
+    The devices are given by id, or else by names that ``device_ids`` maps to ids.
+    """
 
     def sort_key(device: str) -> tuple[int, bytes, str]:
         device_id = device if device_ids is None else device_ids.get(NodeName(device), "")

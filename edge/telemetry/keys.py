@@ -136,12 +136,6 @@ def aggregation_of(name: str) -> Aggregation:
     return next(matches, "extremes")
 
 
-def is_counter(name: str) -> bool:
-    """Return whether a metric is a counter rather than a gauge."""
-    known = METRICS_BY_NAME.get(name)
-    return known.kind == "counter" if known else name.endswith("_total")
-
-
 def is_metric_name(name: str) -> bool:
     """Return whether a name is a built-in metric or a valid custom one."""
     is_custom = name.startswith(CUSTOM_METRIC_PREFIX) and CUSTOM_METRIC_PATTERN.fullmatch(

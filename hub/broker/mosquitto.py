@@ -85,8 +85,7 @@ class BrokerCredentials(Struct, frozen=True, kw_only=True):
 class Mosquitto:
     """A supervised Mosquitto process: start `run` as a task, then wait for `ready`.
 
-    ``lines`` is its latest output, ``starts`` counts its starts, and ``corrupt_count``
-    counts the databases that were moved aside.
+    ``lines`` is its latest output, and ``starts`` counts its starts.
     """
 
     def __init__(
@@ -99,7 +98,6 @@ class Mosquitto:
         self.ready = asyncio.Event()
         self.lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
         self.starts = 0
-        self.corrupt_count = 0
         self._settings = settings
         self._credentials = credentials
         self._log = log
@@ -153,10 +151,6 @@ class Mosquitto:
         self._reloaded.clear()
         if self._signal(signal.SIGHUP) and self.ready.is_set():
             await wait_for_event(self._reloaded, RELOAD_TIMEOUT)
-
-    def save_retained_messages(self) -> None:
-        """Have the broker write its retained messages to disk soon."""
-        self._signal(signal.SIGUSR1)
 
     async def _run_once(self) -> None:
         """Start the broker, read its output, and return when it exits."""
@@ -276,7 +270,6 @@ class Mosquitto:
         database.rename(database.with_name(f"{CORRUPT_DB_PREFIX}{number}"))
         for old in older[: -MAX_CORRUPT_DATABASES_KEPT + 1]:
             files.remove(database.with_name(f"{CORRUPT_DB_PREFIX}{old}"))
-        self.corrupt_count += 1
         self._log_line(f"cannot load the broker database: moved to {CORRUPT_DB_PREFIX}{number}")
 
 

@@ -44,7 +44,6 @@ def device_data(devices: Iterable[DeviceStatus], now: float) -> list[DeviceData]
             is_reporting=device.is_reporting,
             report_age=now - device.latest.received_at,
             data=device.data or (),
-            volumes=device.volumes or (),
         )
         for device in devices
         if device.latest and not device.is_revoked

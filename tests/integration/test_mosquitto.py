@@ -261,14 +261,13 @@ async def test_a_reload_keeps_the_saved_session_of_an_offline_hub(site):
 
 
 async def test_saved_messages_survive_a_kill(site):
-    """`save` costs one write instead of one for every message."""
     topic = f"{ROOT}/nodes/n1/desired"
     async with running(site.mosquitto()) as broker:
         async with online(site.settings(site.hub())) as hub:
             assert await hub.publish(topic, b"kept", retain=True)
-        broker.save_retained_messages()
-        await eventually((site.folder / "broker" / "state" / "mosquitto.db").exists)
         assert broker.pid is not None
+        os.kill(broker.pid, signal.SIGUSR1)  # save now, instead of after the interval
+        await eventually((site.folder / "broker" / "state" / "mosquitto.db").exists)
         os.kill(broker.pid, signal.SIGKILL)
         async with online(site.settings(site.device("n1")), topic) as n1:
             assert await messages(n1, 1) == [(topic, b"kept")]
@@ -285,7 +284,8 @@ async def test_a_database_that_does_not_load_is_moved_aside(site, content):
     database.write_bytes(content or database.read_bytes()[:200])
     spoilt = database.read_bytes()
     async with running(site.mosquitto()) as broker:
-        assert (broker.starts, broker.corrupt_count) == (2, 1)
+        assert broker.starts == 2
+        assert len(list(state.glob("mosquitto.db.corrupt-*"))) == 1
         assert (state / "mosquitto.db.corrupt-1").read_bytes() == spoilt
 
 

@@ -104,7 +104,7 @@ def mark_left_behind(
     nodes: Sequence[NodeRow],
     replicas: Sequence[ReplicaRow],
     ledger: Ledger,
-    effective: Mapping[str, Deployment] | None = None,
+    effective: Mapping[str, Deployment],
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
     views = device_rows.scheduler_views(nodes, ledger)
@@ -127,7 +127,7 @@ def volumes_of_moved_replicas(
     nodes: Iterable[NodeRow],
     replicas: Iterable[ReplicaRow],
     ledger: Ledger,
-    effective: Mapping[str, Deployment] | None = None,
+    effective: Mapping[str, Deployment],
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica has moved to another device.
 

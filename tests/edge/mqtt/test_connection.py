@@ -290,7 +290,6 @@ async def test_a_ping_flood_ends_the_connection(link):
 async def test_reports_a_session_takeover(link):
     link.broker.send(bytes.fromhex("e0018e"))
     assert "session taken over" in await until_ended(link)
-    assert link.connection.ended.result().is_takeover
 
 
 @pytest.mark.parametrize(

@@ -39,12 +39,6 @@ def test_aggregation_comes_from_the_table_or_the_suffix(name, how):
     assert keys.aggregation_of(name) == how
 
 
-def test_distinguishes_counters_from_gauges():
-    assert keys.is_counter("net_rx_bytes")
-    assert keys.is_counter("app_litres_total")
-    assert not keys.is_counter("app_litres")
-
-
 @pytest.mark.parametrize("name", ["app_", "app_A", "app_a b", "app_" + "a" * 41, "x"])
 def test_rejects_invalid_metric_names(name):
     """They would end up in pages, queries and file names."""
