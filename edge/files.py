@@ -78,8 +78,7 @@ def replacing(path: Path, temporary: Path) -> Iterator[Path]:
     """Yield ``temporary``; if the block succeeds, sync that file and rename it to ``path``."""
     try:
         yield temporary
-        with temporary.open("rb") as file:
-            os.fsync(file.fileno())
+        sync_file(temporary)
         temporary.replace(path)
     finally:
         temporary.unlink(missing_ok=True)
@@ -197,6 +196,12 @@ def make_folder(folder: Path, *, mode: int = PRIVATE_FOLDER_MODE) -> None:
     folder.mkdir(mode=mode, parents=True, exist_ok=True)
     for created in missing:
         sync_folder(created.parent)
+
+
+def sync_file(path: Path) -> None:
+    """Make a file's content survive a power cut."""
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
 
 
 def sync_folder(folder: Path) -> None:

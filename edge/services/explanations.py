@@ -59,7 +59,7 @@ def _find_workload(deployments: Mapping[str, Deployment], name: str) -> Workload
     deployment, _, workload = name.partition("/")
     if deployment not in deployments:
         return f"there is no deployment {deployment}{_suggestion(deployment, deployments)}"
-    known = {each.name: each for each in deployments[deployment].workloads}
+    known = deployments[deployment].workloads_by_name
     if workload not in known:
         return f"{deployment} has no workload {workload}{_suggestion(workload, known)}"
     return known[workload]

@@ -53,7 +53,7 @@ class ReplicaNames:
         label, dot, domain = record.name.partition(".")
         if label != service.workload:  # an alias
             return
-        workloads = {e.name: e for e in self._deployments[service.deployment].workloads}
+        workloads = self._deployments[service.deployment].workloads_by_name
         for slot in self._slots(service.deployment, workloads[label])[:NAMED_REPLICAS_MAX]:
             host = f"{label}-{names.parts_of(slot)[2]}"
             if names.is_name(host) and host not in workloads and (dot or host not in taken):

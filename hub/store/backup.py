@@ -55,7 +55,7 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
         with closing(sqlite3.connect(temp_file)) as copy, copy:
             copy.execute(CREATE_FILES_TABLE)
             copy.executemany(f"INSERT INTO {FILES_TABLE} VALUES (?, ?)", contents.items())  # noqa: S608 - a constant
-        _sync(temp_file)
+        files.sync_file(temp_file)
         temp_file.replace(target)
         files.sync_folder(target.parent)
 
@@ -104,7 +104,7 @@ def restore_backup(
         with closing(Database(copy)) as store:
             if revoke_at is not None:
                 revoked = _revoke_credentials(store, _public_key(contents), revoke_at)
-        _sync(copy)
+        files.sync_file(copy)
         for name in BACKED_UP_FILES:
             if name in contents and name != identity.HUB_KEY_FILE:
                 files.write(folder / name, contents[name])
@@ -195,11 +195,6 @@ def _temp_folder(folder: Path) -> Iterator[Path]:
     """Yield a private temporary folder on the same file system."""
     with tempfile.TemporaryDirectory(prefix=".backup-", dir=folder) as path:
         yield Path(path)
-
-
-def _sync(path: Path) -> None:
-    with path.open("rb") as file:
-        os.fsync(file.fileno())
 
 
 @contextmanager

@@ -177,6 +177,7 @@ class Vault:
         return mount is not None and mount.kind in MEMORY_FILESYSTEMS
 
     def may_swap(self) -> bool:
+        """Return whether the kernel may swap the secrets to disk."""
         mount = self._find_mount()
         is_pinned = mount is not None and (mount.kind == "ramfs" or "noswap" in mount.options)
         return _has_swap() and not is_pinned

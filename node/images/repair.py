@@ -17,6 +17,7 @@ from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers import written_files
 from node.containers.actions import Pull, Remove, Stop
+from node.containers.image_store import SHA256_PREFIX, without_sha256_prefix
 from node.containers.runtime import Runtime
 from node.device.state_files import StateFile, StateFolder
 from node.images.damage import ImageDamage
@@ -32,7 +33,6 @@ FAILURES_BEFORE_CHECK = 3
 """Consecutive container failures after which the image is checked for corruption."""
 REGISTRY_RETRY_INTERVAL = 600.0
 """Seconds until a corrupt image's repair is retried after its registry did not respond."""
-SHA256_PREFIX = "sha256:"
 CORRUPTION_SYMPTOMS = (
     "exec format error",
     "exit code 132",  # SIGILL
@@ -106,7 +106,7 @@ class ImageRepairer(Struct, kw_only=True):
 
     async def _check(self, image: str) -> ImageDamage:
         store = str(await self.runtime.image_folder())
-        image_id = image.removeprefix(SHA256_PREFIX)
+        image_id = without_sha256_prefix(image)
         command = (*workers.EXIT_WITH_PARENT_WRAPPER, *self.command, store, image_id)
         output = (await workers.run_once(command)).output
         if not output:

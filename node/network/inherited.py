@@ -78,7 +78,7 @@ class InheritedBackends(Struct):
         # if there is no other.
         callable_services = (each.service for names in allowed.values() for each in names)
         own_names = {each.address for each in callable_services if each.replica}
-        key = (endpoint.deployment, endpoint.workload)
+        key = endpoint.workload_key
         services = {(e.service.deployment, e.service.workload) for e in allowed.get(key, ())}
         maps = ("replicas", "replicas_any") if key in services else ("ports", "ports_at")
         entries = (entry for name in maps for entry in self.table.get(name, {}).items())

@@ -4,7 +4,6 @@ systemd-boot starts the entry with the highest ``version``, unless that entry ha
 attempts in its file name. No EFI variable is written, and the boot loader is never replaced.
 """
 
-import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
@@ -98,8 +97,7 @@ class SystemdBoot(Struct, frozen=True):
 def write_file(path: Path, content: bytes) -> None:
     """Replace a file on FAT, where a renamed file is empty until it has been synced again."""
     files.write(path, content)
-    with path.open("rb") as file:
-        os.fsync(file.fileno())
+    files.sync_file(path)
 
 
 def _read_entry(path: Path) -> dict[str, str]:

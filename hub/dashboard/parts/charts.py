@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from edge.api.telemetry import Point
 from edge.units import DAY, KIB, MIB
+from hub.telemetry.cost import RX_BYTES_METRIC, TX_BYTES_METRIC
 from hub.telemetry.history import MetricsHistory
 
 WIDTH = 288
@@ -15,8 +16,6 @@ HEIGHT = 40
 CPU_METRIC = "cpu_percent"
 MEMORY_METRIC = "mem_used_bytes"
 TEMPERATURE_METRIC = "temp_c"
-RX_BYTES_METRIC = "net_rx_bytes"
-TX_BYTES_METRIC = "net_tx_bytes"
 LINE_BREAK_SECONDS = 900.0
 LINE_BREAK_INTERVALS = 3
 """A chart shows a gap where samples are over 900 s and over 3 median intervals apart."""

@@ -17,13 +17,14 @@ from edge.blobs.image_index import LAYERS_MAX, ImageIndex, Layer
 from edge.blobs.podman_store import StorageEntry
 from edge.blobs.stored_layers import StoredLayer
 from edge.errors import EdgeError, RuntimeFailure, StoreError, TemporaryError, WireError
+from edge.units import MIB
 from node.images.registry_proxy import manifest, pack_sources
 from node.images.registry_proxy.messages import (
     ProxyMessage,
     PullWarning,
     ServeImageRequest,
 )
-from node.images.registry_proxy.progress import MIB, PullProgressTracker
+from node.images.registry_proxy.progress import PullProgressTracker
 from node.images.registry_proxy.source import READ_CHUNK_BYTES, ImageSource
 from node.images.source_config import HubSourceConfig, SourceConfig
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from edge.units import MIB
 from node.images.registry_proxy.messages import ProxyMessage, PullProgress
 
-MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
 PROGRESS_INTERVAL = 15.0
 """Seconds between progress messages, which each cost a report to the hub."""
 MIN_PROGRESS_FRACTION = 0.1

@@ -17,11 +17,12 @@ from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable, 
 from edge.registry import mirrors
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
+from edge.units import MIB
 from node.images.registry_proxy import manifest
 from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
 from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
-from node.images.registry_proxy.progress import MIB, ProgressReporter
+from node.images.registry_proxy.progress import ProgressReporter
 
 READ_CHUNK_BYTES = 64 * 1024
 CONFIG_MAX_BYTES = 4 * 1024 * 1024  # Podman's limit

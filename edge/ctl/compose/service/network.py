@@ -7,13 +7,11 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import networks, ports
 from edge.manifest.converters import PORTS_MAX
-from edge.manifest.sections import ALIASES_MAX, IP_LIKE_NAME_PATTERN
+from edge.manifest.sections import ALIASES_MAX, EXPOSED_PORTS_KEYWORD, IP_LIKE_NAME_PATTERN
 from edge.text_utils import join_truncated
 
 _NAME = re.compile(r"(?!\d+$)[A-Za-z0-9]([A-Za-z0-9_.-]{0,62}[A-Za-z0-9])?", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
-EXPOSED_PORTS_KEYWORD = "exposed"
-"""The `serves` entry that lets other services reach all of an image's `EXPOSE` ports."""
 HOST_GATEWAY = "host-gateway"
 DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
 """The host names under which a container can reach the device that it runs on."""
