@@ -94,7 +94,7 @@ class ServiceRegistry:
         self._started_at = daemon.clock()
         self._exchange = exchange
         self._updater = UpdaterWatcher(agent, self._exchange, daemon.report_due.set)
-        self._checked_revision = -1
+        self._checked_documents: object = None
         self.bundles = LazyService(
             self._create_bundles,
             is_needed=lambda: bundle_context.is_needed(agent, daemon.failover.mesh.view),
@@ -252,10 +252,13 @@ class ServiceRegistry:
 
     def _needs_replication(self) -> bool:
         """Search the documents only after they have changed."""
-        ledger = self._daemon.agent.ledger
-        has_changed = ledger.revision != self._checked_revision
-        self._checked_revision = ledger.revision
-        return has_changed and replication_triggers.is_needed(ledger)
+        agent = self._daemon.agent
+        documents = (agent.ledger.revision, frozenset(agent.revisions))
+        has_changed = documents != self._checked_documents
+        self._checked_documents = documents
+        return has_changed and replication_triggers.is_needed(
+            agent.ledger, agent.revisions.values()
+        )
 
     def _create_replication(self) -> "ReplicationService":
         from node.replication.service import ReplicationService

@@ -404,8 +404,8 @@ def _fenced_slots(
     )
     for slot, node in places.items():
         owner = owners.get(slot)
-        spec = _spec_for(desired, slot)
-        is_strict = spec is not None and spec[1].failover == "strict"
+        specs = (moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous))
+        is_strict = any(spec and spec[1].failover == "strict" for spec in specs)
         if owner is None or owner.node == node or not is_strict:
             continue
         if why := fencing.fencing_wait_reason(fences, slot, owner.node, node):

@@ -224,11 +224,18 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
 
 
 def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
-    """Return an assigned replica's deployment and workload, at its own revision if known."""
+    """Return an assigned replica's deployment and workload, at its own revision if known.
+
+    A device may return to a ``strict`` revision, whose lease needs the replica to stay in the plan.
+    """
     before = inputs.targets.previous.get(place.deployment)
+    old = moves.find_replica_spec(inputs.targets.previous, Slot(place.slot))
     if before is not None and before.version == place.version:
-        return moves.find_replica_spec({before.name: before}, Slot(place.slot))
-    return inputs.targets.spec_for_replica(Slot(place.slot))
+        return old
+    new = inputs.targets.spec_for_replica(Slot(place.slot))
+    if old and new and (old[1].failover, new[1].failover) == ("strict", "none"):
+        return old
+    return new
 
 
 def _supported_slots(

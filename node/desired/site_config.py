@@ -81,9 +81,15 @@ def devices_for_placement(ledger: Ledger, plan: Plan | None) -> dict[str, NodeVi
 
 
 def movable_replicas(
-    ledger: Ledger, slots: Iterable[str], revisions: DeploymentsByRevision | None = None
+    ledger: Ledger,
+    slots: Iterable[str],
+    revisions: DeploymentsByRevision | None = None,
+    running: Mapping[str, int] | None = None,
 ) -> dict[Slot, MovableReplica]:
-    """Return the replicas that can fail over, out of the given replica IDs."""
+    """Return the replicas that can fail over, out of the given replica IDs.
+
+    ``running`` has each replica's revision. A replica needs its lease while that one is ``strict``.
+    """
     result: dict[Slot, MovableReplica] = {}
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
@@ -91,6 +97,9 @@ def movable_replicas(
         deployment = _defining_revision(ledger, slot, revisions or {})
         if deployment is None:
             continue
+        in_use = (revisions or {}).get((deployment.name, (running or {}).get(slot, 0)))
+        if in_use and _drops_lease(slot, in_use, deployment):
+            deployment = in_use
         for workload in deployment.workloads:
             if _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
@@ -126,6 +135,19 @@ def _defining_revision(
     if is_kept or running.get(slot) != previous.version or previous.together:
         return newest
     return previous
+
+
+def _drops_lease(slot: str, old: Deployment, new: Deployment) -> bool:
+    """Return whether both revisions have a replica, and it is ``strict`` only in the old one."""
+    before, after = (
+        {
+            each.failover
+            for each in revision.workloads
+            if slot_kinds.workload_has_replica(each, slot)
+        }
+        for revision in (old, new)
+    )
+    return bool(after) and "strict" in before - after
 
 
 def _group_members(deployment: Deployment) -> set[str]:
@@ -190,6 +212,8 @@ class SiteConfig(Struct, kw_only=True):
     port: int
     revisions: Callable[[], DeploymentsByRevision] = dict
     """Returns the stored revisions, which include the rollback targets."""
+    running: Callable[[], Mapping[str, int]] = dict
+    """Returns the revisions that replicas are known to run, which override the failover plan."""
     roster: SiteMemberList = field(default_factory=SiteMemberList)
     """The members of the site's mesh."""
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
@@ -210,7 +234,7 @@ class SiteConfig(Struct, kw_only=True):
     def refresh(self) -> None:
         """Recompute the cached site configuration if any verified document has changed."""
         ledger = self.ledger
-        source = (ledger.revision, frozenset(self.revisions()))
+        source = (ledger.revision, frozenset(self.revisions()), self.running())
         if source == self._source:
             return
         plan = ledger.plan
@@ -243,8 +267,11 @@ class SiteConfig(Struct, kw_only=True):
 
     def non_autoscaled_replicas(self, slots: Iterable[str]) -> Iterator[str]:
         """Yield the given replicas that can fail over, except those added by the autoscaler."""
-        for slot in slots:
-            entry = self.find_movable_replica(slot)
+        requested = tuple(slots)
+        self.refresh()
+        self._load(requested)
+        for slot in requested:
+            entry = self._known[slot]
             if entry and not slot_kinds.is_autoscaled_replica(entry.workload, slot):
                 yield slot
 
@@ -264,5 +291,10 @@ class SiteConfig(Struct, kw_only=True):
 
     def _load(self, slots: Iterable[str]) -> None:
         new = [slot for slot in slots if slot not in self._known]
-        entries = movable_replicas(self.ledger, new, self.revisions())
+        if not new:
+            return
+        planned = {str(slot): each for slot, each in self.versions.items()}
+        entries = movable_replicas(
+            self.ledger, new, self.revisions(), {**planned, **self.running()}
+        )
         self._known.update({slot: entries.get(Slot(slot)) for slot in new})

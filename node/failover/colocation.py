@@ -37,6 +37,8 @@ def run_grouped_failover(
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
+    if inputs.has_plan:  # any member may return to a `strict` revision, and ask for its lease
+        failover.voter.planned = frozenset(inputs.planned)
     for first, slots in groups.items():
         if owner := ownership.owners.get(first):
             ownership.owners.update(dict.fromkeys(slots, owner))
@@ -49,10 +51,12 @@ def run_grouped_failover(
 def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot, tuple[Slot, ...]]:
     """Return the groups of replicas that must share a device, keyed by their first replica."""
     groups: dict[Slot, tuple[Slot, ...]] = {}
+    # A replica that still runs a `strict` revision follows its own lease.
+    strict = {slot for slot, entry in movable.items() if entry.is_strict}
     for slot, entry in movable.items():
         if entry.co_located:
             members = colocation.colocated_replicas(entry.placement_request, slot)
-            slots = tuple(sorted(member for member, _ in members))
+            slots = tuple(sorted(member for member, _ in members if member not in strict))
             groups[slots[0]] = slots
     return groups
 

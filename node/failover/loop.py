@@ -157,7 +157,10 @@ class FailoverLoop:
         """Restore the saved replica owners, lease votes and leases."""
         now = self.clock()
         self.site_config = SiteConfig(
-            ledger=self.agent.ledger, port=self.port, revisions=lambda: self.agent.revisions
+            ledger=self.agent.ledger,
+            port=self.port,
+            revisions=lambda: self.agent.revisions,
+            running=self._running_revisions,
         )
         saved = self._load_state()
         me = self.agent.device.identity.device
@@ -491,6 +494,11 @@ class FailoverLoop:
             can_take_over=status.is_ready and not status.is_revoked and is_active,
             is_leaving=self.is_leaving or status.scheduling == "drained",
         )
+
+    def _running_revisions(self) -> dict[str, int]:
+        """Return the revisions of this device's replicas, and those that other owners announce."""
+        announced = {str(slot): each for slot, each in self.failover.ownership.versions.items()}
+        return announced | {slot: each.version for slot, each in self.agent.assigned.items()}
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed

@@ -4,7 +4,7 @@ The planner acts on the first hold of each effect, so the order here decides whi
 Holds are reported as conditions, so a released code never changes.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field
 
@@ -30,7 +30,8 @@ class HoldInput(Struct, frozen=True, kw_only=True):
     containers: Sequence[Container] = ()
     statuses: Mapping[str, ReplicaStatus] = {}
     """The statuses from the last pass, by replica ID."""
-    deployments: Mapping[str, Deployment] = {}
+    revisions: Collection[Deployment] = ()
+    """The newest revisions, the running ones and the rollback targets."""
     site: FailoverDecision = field(default_factory=FailoverDecision)
     held_updates: Mapping[str, HeldUpdate] = {}
     evicted: Mapping[str, int] = {}
@@ -77,8 +78,8 @@ def _start_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
 
 
 def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
-    newest = inputs.deployments.get(replica.deployment)
-    is_replicated = newest is not None and any(each.replicate for each in newest.workloads)
+    revisions = (each for each in inputs.revisions if each.name == replica.deployment)
+    is_replicated = any(each.replicate for revision in revisions for each in revision.workloads)
     return is_replicated and inputs.site.data.checked.get(replica.slot, 0) < replica.version
 
 

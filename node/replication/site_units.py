@@ -54,7 +54,7 @@ def find_units(
 
 
 def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
-    """Return the newest revisions, or older ones that still run and group volumes differently."""
+    """Return the newest revisions, or older ones that still run and have different units."""
     agent = site.agent
     newest = agent.ledger.deployments
     running: dict[str, Deployment] = {}

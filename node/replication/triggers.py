@@ -1,6 +1,9 @@
 """How the daemon recognises a request for replication, before it has loaded the rest."""
 
+from collections.abc import Iterable
+
 from edge import control_labels
+from edge.documents import Deployment
 from edge.trust import Ledger
 
 CONNECTION_PREFIX = b"\xc2"
@@ -9,12 +12,10 @@ PROMOTE_REQUEST_FILE, PROMOTE_REPLY_FILE = "promote-request.json", "promote-repl
 """The files in the run folder with which `edge-node promote` talks to the daemon."""
 
 
-def is_needed(ledger: Ledger) -> bool:
+def is_needed(ledger: Ledger, revisions: Iterable[Deployment]) -> bool:
     """Return whether a device knows of a workload that is replicated, or whose data must move."""
     node = ledger.nodes.get(ledger.me)
     if node is not None and control_labels.drain_mode(node.labels) is not None:
         return True
-    workloads = (
-        each for deployment in ledger.deployments.values() for each in deployment.workloads
-    )
+    workloads = (each for deployment in revisions for each in deployment.workloads)
     return any(each.replicate or control_labels.has_move_request(each) for each in workloads)

@@ -99,9 +99,13 @@ def is_first_replica(unit: Unit) -> bool:
 
 
 def groups_alike(one: Deployment, other: Deployment) -> bool:
-    """Return whether two revisions have the same units."""
+    """Return whether two revisions have the same units, and replicate the same ones."""
     first, second = (
-        [each.unit for each in declared_units(revision, "site") if each.unit.volumes]
+        [
+            (each.unit, bool(each.settings))
+            for each in declared_units(revision, "site")
+            if each.unit.volumes
+        ]
         for revision in (one, other)
     )
     return first == second

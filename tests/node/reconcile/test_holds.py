@@ -51,7 +51,7 @@ def test_a_blue_replica_ignores_the_order_of_starts_and_updates():
 def test_a_revision_with_replicated_data_waits_until_that_is_checked(checked, codes):
     newest = a.deployment(workloads=(a.workload(replicate=Replicate(every=60.0)),))
     site = FailoverDecision(data=DataDecision(checked={SLOT: checked}))
-    held = with_holds(a_replica(version=2), site=site, deployments={"web": newest})
+    held = with_holds(a_replica(version=2), site=site, revisions=[newest])
     assert [each.code for each in held.holds] == codes
 
 

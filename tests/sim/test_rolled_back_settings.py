@@ -1,0 +1,68 @@
+"""A replica keeps the failover settings of the revision that it runs, whatever a newer one says."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from edge.sim.results import runner
+from edge.sim.simulation import Simulation
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+STRICT = SERVICE | {"failover": "strict"}
+VOLUME = SERVICE | {"volumes": ["data:/data"]}
+REPLICATED = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
+
+
+@pytest.fixture(params=["rollback", "pause"])
+def rollout(request: pytest.FixtureRequest) -> dict:
+    return ROLLOUT | {"on_failure": request.param}
+
+
+def db_device(world: Simulation) -> str:
+    (only,) = (e for e in world.container_runs if e.is_running and e.slot == "shop/db.1")
+    return only.node
+
+
+def fail_update(world: Simulation, old: dict, new: dict, **settings: object) -> str:
+    """Deploy a workload and an update that crashes; return the replica's device."""
+    assert deploy(world, {"api": SERVICE, "db": old}) == ExitCode.OK
+    assert deploy(world.run_for(15), {"api": SERVICE, "db": new | CRASH}, **settings) != ExitCode.OK
+    return db_device(world.run_for(30))
+
+
+@pytest.mark.parametrize(
+    ("failover", "together"), [("available", False), ("none", False), ("available", True)]
+)
+def test_strict_replica_runs_once_in_a_split(world, rollout, failover, together) -> None:
+    new = SERVICE | {"failover": failover}
+    owner = fail_update(world, STRICT, new, rollout=rollout, together=together)
+    others = [network.BROKER, *sorted(world.nodes.keys() - {owner})]
+    world.network.cut_links(network.links_between_groups([owner], others))
+    assert db_device(world.run_for(30)) != owner
+    assert not runner.check_safety(world)
+
+
+def test_strict_replica_runs_once_in_a_drain(world, rollout) -> None:
+    owner = fail_update(world, STRICT, SERVICE, rollout=rollout)
+    assert run(world, f"node drain {owner}") == ExitCode.OK
+    assert db_device(world.run_for(30)) != owner
+    assert not runner.check_safety(world)
+
+
+def test_replica_needs_no_lease_after_its_update(world) -> None:
+    assert deploy(world, {"db": STRICT}) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE}, rollout=ROLLOUT) == ExitCode.OK
+    for name in sorted(world.nodes.keys() - {db_device(world)}):
+        world.nodes[name].cut_power()
+    assert [each.is_running for each in world.run_for(30).container_runs] == [False, True]
+
+
+def test_replicated_workload_fails_over_with_its_data(world, rollout) -> None:
+    owner = fail_update(world, REPLICATED, VOLUME, rollout=rollout)
+    rows = set(world.nodes[owner].storage.volumes["shop", "data"].files.rows)
+    world.run_for(15).nodes[owner].cut_power()
+    taker = world.nodes[db_device(world.run_for(30))]
+    assert rows <= set(taker.storage.volumes["shop", "data"].files.rows)
+    assert not runner.check_safety(world)
