@@ -98,7 +98,7 @@ def movable_replicas(
         if deployment is None:
             continue
         in_use = (revisions or {}).get((deployment.name, (running or {}).get(slot, 0)))
-        if in_use and _drops_lease(slot, in_use, deployment):
+        if in_use and _keeps_failover_mode(ledger, slot, in_use, deployment):
             deployment = in_use
         for workload in deployment.workloads:
             if _can_fail_over(workload, slot):
@@ -137,17 +137,21 @@ def _defining_revision(
     return previous
 
 
-def _drops_lease(slot: str, old: Deployment, new: Deployment) -> bool:
-    """Return whether both revisions have a replica, and it is ``strict`` only in the old one."""
-    before, after = (
-        {
-            each.failover
-            for each in revision.workloads
-            if slot_kinds.workload_has_replica(each, slot)
-        }
-        for revision in (old, new)
-    )
-    return bool(after) and "strict" in before - after
+def _keeps_failover_mode(ledger: Ledger, slot: str, old: Deployment, new: Deployment) -> bool:
+    """Return whether a replica that still runs ``old`` must ignore the mode that ``new`` gives it.
+
+    It keeps its lease, and does not wait for one that voters refuse because the plan omits it.
+    """
+    before = _failover_mode(old, slot)
+    after = _failover_mode(new, slot)
+    if (before, after) == ("none", "strict"):
+        return all(each.slot != slot for each in ledger.plan_slots)
+    return before == "strict" and after in {"available", "none"}
+
+
+def _failover_mode(revision: Deployment, slot: str) -> str | None:
+    modes = (e.failover for e in revision.workloads if slot_kinds.workload_has_replica(e, slot))
+    return next(modes, None)
 
 
 def _group_members(deployment: Deployment) -> set[str]:

@@ -159,6 +159,19 @@ def test_takeover_respects_the_placement_rules_of_the_rollback_target(
     assert "shop/db.1" in running
 
 
+def test_replica_without_failover_needs_no_lease_until_it_is_updated_to_strict(world) -> None:
+    db = SERVICE | {"replicas": 2, "failover": "none"}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    strict = db | {"failover": "strict"}
+    canary = ROLLOUT | {"strategy": "canary"}
+    assert deploy(world, {"db": strict | CRASH}, rollout=canary) == ExitCode.ROLLOUT_FAILED
+    runs = world.run_for(20).container_runs
+    assert [each.version for each in runs if each.is_running] == [1, 1]
+    assert any(each.is_running for each in runs[:2])
+    assert deploy(world, {"db": strict}, rollout=canary) == ExitCode.OK
+    assert not runner.check_safety(world)
+
+
 def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> None:
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     pausing = ROLLOUT | {"on_failure": "pause"}
