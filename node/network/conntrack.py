@@ -66,8 +66,8 @@ class ConnectionCleaner:
         old_table = self._table
         if gone := {e for e in before.live.keys() - backends.live.keys() if ":" not in e}:
             self.close_connections_to(gone, backends)
-        for address in sorted(backends.offline - before.offline):
-            # The caller's next SYN can then go to another replica.
+        for address in sorted(stale_connections.abandoned_addresses(before, backends)):
+            # The caller's next SYN can then go to another replica, or be refused.
             delete("--proto", "tcp", "--state", "SYN_SENT", "--reply-src", address)
         is_stricter = not old_table or any(
             old_table[each].keys() - table[each].keys() for each in ("may_call", "may_call_any")

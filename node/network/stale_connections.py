@@ -40,6 +40,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Address → ID of the container's process, or b"" if that is not known."""
     offline: frozenset[str] = frozenset()
     """The live addresses on devices that do not respond at the moment."""
+    last_resorts: frozenset[str] = frozenset()
+    """The offline addresses that may still get new connections."""
     is_complete: bool = False
     """False after the daemon starts, until the other devices have announced their replicas."""
     draining_dns_ports: frozenset[int] = frozenset()
@@ -76,6 +78,7 @@ def current_backends(state: NetworkState, before: Backends) -> Backends:
     return Backends(
         live=live,
         offline=frozenset(offline),
+        last_resorts=frozenset(each.last_resort for each in state.remotes if each.last_resort),
         is_complete=state.has_all_remotes,
         draining_dns_ports=state.draining_dns_ports,
     )
@@ -87,6 +90,11 @@ def restarted_addresses(before: Backends, now: Backends) -> frozenset[str]:
     A container keeps its address when its device reboots, but has lost its connections.
     """
     return frozenset(a for a, old in before.live.items() if old and now.live.get(a, old) != old)
+
+
+def abandoned_addresses(before: Backends, now: Backends) -> frozenset[str]:
+    """Return the addresses to which a caller's repeated SYN should no longer go."""
+    return (now.offline - before.offline) | (before.last_resorts - now.last_resorts)
 
 
 def has_lost_backend(connection: Connection, backends: Backends) -> bool:

@@ -183,6 +183,22 @@ def test_idle_client_is_reset_and_served_again_without_the_hub(site):
     site.connect().close()
 
 
+def test_client_that_connects_just_after_a_failure_is_refused_if_nothing_takes_over(site):
+    """Otherwise TCP's backoff would keep it waiting long after the replica has returned."""
+    lab = site.lab
+    text = ECHO.replace("echo", "fixed").replace("8081", "8082").replace("available", "none")
+    lab.edgectl("deploy", lab.manifest("fixed", text), "--yes")
+    (host,) = (row["node"] for row in lab.rows("ps", "fixed"))
+    survivor = min(set(NODES) - {host})
+    wait(lambda: "8082 . 0x" in lab.run(survivor, "nft list ruleset"), "the forwarding rule")
+    lab.lab("cut", host)
+    time.sleep(3)
+    with site.open_socket("c1") as sock:
+        sock.settimeout(60)
+        with pytest.raises(ConnectionRefusedError):
+            sock.connect((site.address, 8082))
+
+
 def test_address_returns_after_a_power_cut_without_the_hub(site):
     site.lab.cut_hub_and_broker()
     for verb in ("kill", "boot"):
