@@ -132,8 +132,12 @@ def to_single_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:
     """
     start = text[: 4 * at_most]  # avoids splitting a megabyte of text
     shown = "".join(each if each.isprintable() else " " for each in start)
-    words = " ".join(shown.split())
-    return words if len(words) <= at_most else words[: at_most - 1] + ELLIPSIS
+    return truncate(" ".join(shown.split()), at_most)
+
+
+def truncate(text: str, at_most: int) -> str:
+    """Shorten text to ``at_most`` characters, of which the last is then an ellipsis."""
+    return text if len(text) <= at_most else text[: at_most - 1] + ELLIPSIS
 
 
 def join_truncated(

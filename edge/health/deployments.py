@@ -80,7 +80,7 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
     if not wanted or any(_is_available(rows, row) for row in group):
         return
     first = wanted[0]
-    name = f"{first.deployment}/{first.workload}"
+    name = first.full_workload_name
     place = f" on {first.node}" if first.node else ""
     cause = f"{first.replica}{place} is {first.state}"
     if reason := "it keeps restarting" if first.healthy else first.reason:

@@ -6,6 +6,7 @@ from edge.documents import schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health.problems import Kind, Problem, site_subject
 from edge.health.rows import FleetRows
+from edge.quorum import quorum_size
 from edge.text_utils import join_truncated
 
 
@@ -69,7 +70,7 @@ def _check_quorum(rows: FleetRows, site: str, voters: Sequence[str]) -> Iterator
         name = ledger.members[voter].member.name
         if name not in rows.devices or not rows.devices[name].reporting:
             absent.append(name)
-    majority = len(voters) // 2 + 1
+    majority = quorum_size(len(voters))
     if len(voters) - len(absent) < majority:
         names = join_truncated(sorted(absent))
         summary = f"site {site}: {names} unreachable; quorum needs {majority}"

@@ -186,7 +186,7 @@ def _shared_network_problem(workload: Workload, drafts: list[Draft], *, is_toget
 def _check_colocation(drafts: list[Draft], top: Place) -> None:
     """Raise if workloads with ``together = true`` cannot share a device or fail over together."""
     active = [(each.template, top.at("workload", each.name)) for each in drafts]
-    active = [(each, at) for each, at in active if each.every or each.replicas]
+    active = [(each, at) for each, at in active if slot_kinds.is_active(each)]
     for index, (workload, place) in enumerate(active):
         if workload.failover == "strict":
             problem = 'cannot use failover = "strict" with `together`: leases are per workload'

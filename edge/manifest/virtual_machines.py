@@ -102,9 +102,9 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
     The same disk name on two devices means two disks. VMs with ``hours`` are allowed, since they
     may run at different times.
     """
-    with_disks = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
+    with_disks = [(e, at) for e, at in guests if e.volumes and slot_kinds.is_active(e)]
     for index, (guest, place) in enumerate(with_disks):
-        count = guest.scale.max if guest.scale else guest.replicas
+        count = slot_kinds.max_replicas(guest)
         if count > 1 and (is_together or NODE_LABEL in guest.require):
             problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
             advice = "give each VM its own workload and disk"

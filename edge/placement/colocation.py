@@ -10,6 +10,7 @@ from typing import Protocol
 from edge.documents import schemas
 from edge.model import Workload
 from edge.names import Slot, deployment_of, parts_of
+from edge.placement import slot_kinds
 from edge.placement.filters import Ask
 
 
@@ -33,7 +34,7 @@ def colocated_workloads(request: Request, workload: Workload) -> tuple[Workload,
     """Return ``workload`` and the workloads that must share its device, sorted by name."""
     if not request.together:
         return (workload,)
-    members = (each for each in request.workloads if each.every or each.replicas)
+    members = filter(slot_kinds.is_active, request.workloads)
     return tuple(sorted(members, key=lambda each: each.name))
 
 

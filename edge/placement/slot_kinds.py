@@ -33,6 +33,11 @@ def describe_replicas(workload: Workload) -> str:
             return f"{workload.replicas} replicas"
 
 
+def is_active(workload: Workload) -> bool:
+    """Return whether a workload asks for any replicas."""
+    return bool(workload.every or workload.replicas)
+
+
 def is_per_device(workload: Workload) -> bool:
     """Return whether each replica is bound to one device, like a DaemonSet's."""
     return replica_id_separator(workload) == "@"

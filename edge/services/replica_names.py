@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from edge import names
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import slot_kinds
 from edge.services import addresses, policy
 from edge.services.policy import Service, ServiceRecord
 
@@ -66,7 +67,7 @@ class ReplicaNames:
             return []
         if workload.every:
             return [names.node_slot(deployment, workload.name, each) for each in self._devices]
-        count = min(workload.scale.max if workload.scale else workload.replicas, NAMED_REPLICAS_MAX)
+        count = min(slot_kinds.max_replicas(workload), NAMED_REPLICAS_MAX)
         return [names.numbered_slot(deployment, workload.name, each + 1) for each in range(count)]
 
     def _replica(self, service: Service, slot: str) -> Service:

@@ -131,6 +131,7 @@ def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:
+    """Return the text by which a hub that was downgraded to 0.3.0 recognises this pause."""
     wave = inputs.memory.wave + 1
     version = inputs.scope.version
     advice = "deploy again to choose other devices, or promote to skip the wave"

@@ -20,8 +20,7 @@ from edge.rollout import order
 from edge.runs import dependencies
 from node.containers.replica import Hold, OtherRuns, Replica, Seed
 from node.rollout.limits import DeviceStatus, workload_of_replica
-
-DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
+from node.rollout.revision_rules import DeploymentsByRevision
 
 
 def build_replicas(

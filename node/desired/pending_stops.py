@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from edge.documents import Deployment, Document, Tombstone
 from edge.model import ReplicaPlace
+from edge.placement import slot_kinds
 from edge.trust import Ledger
 
 
@@ -43,5 +44,5 @@ class PendingStops:
             return False
         if isinstance(document, Tombstone):
             return True
-        stopped = (each.name for each in document.workloads if not (each.every or each.replicas))
+        stopped = (each.name for each in document.workloads if not slot_kinds.is_active(each))
         return place.workload in stopped

@@ -16,7 +16,7 @@ from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
-from node.desired.desired_replicas import DeploymentsByRevision
+from node.rollout.revision_rules import DeploymentsByRevision
 
 
 class MovableReplica(Struct, frozen=True, kw_only=True):

@@ -16,9 +16,9 @@ from edge.placement import slot_kinds
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
 from node.containers.replica import Hold
-from node.desired.desired_replicas import DeploymentsByRevision
 from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, workload_of_replica
+from node.rollout.revision_rules import DeploymentsByRevision
 
 
 def dependency_hold(
@@ -56,7 +56,7 @@ def _awaited_workloads(
         return []
     needs = map(dependencies.parse_dependency, own.needs)
     needed = ((workloads.get(each.workload), each.outcome) for each in needs)
-    active = [(e, condition) for e, condition in needed if e and (e.every or e.replicas)]
+    active = [(e, condition) for e, condition in needed if e and slot_kinds.is_active(e)]
     # `node.runs` orders the steps of a workflow.
     return [(each, condition) for each, condition in active if not (own.run and each.run)]
 

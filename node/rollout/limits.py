@@ -17,7 +17,7 @@ from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName
 from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
-from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
+from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 
 AssignedReplicas = Mapping[str, ReplicaPlace]
 
@@ -66,7 +66,7 @@ class PlacementRules(Struct, frozen=True, kw_only=True):
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment, by name."""
     device: DeviceStatus
-    revisions: SignedDeploymentRevisions
+    revisions: DeploymentsByRevision
 
     def deployment_for_replica(self, place: ReplicaPlace) -> Deployment | None:
         """Return the deployment at a replica's exact revision, or None if it is not stored."""

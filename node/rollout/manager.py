@@ -28,7 +28,7 @@ from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
 from node.rollout.health_reports import PeerHealthReports, SavedResults
 from node.rollout.limits import AssignedReplicas, PlacementRules
-from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
+from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
 
 EmitEvent = Callable[[str, str, str], None]
@@ -156,7 +156,7 @@ class RolloutManager(Struct, kw_only=True):
         self._try_to_save()  # if not saved, only its failures count, not daemon restarts
 
     def old_replicas_missing_revision(
-        self, places: AssignedReplicas, revisions: SignedDeploymentRevisions
+        self, places: AssignedReplicas, revisions: DeploymentsByRevision
     ) -> frozenset[tuple[str, int]]:
         """Return old blue-green replicas whose revision is missing on disk; they keep running."""
         return frozenset(

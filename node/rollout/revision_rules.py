@@ -29,7 +29,7 @@ from edge.text_utils import pluralise
 from edge.trust import evidence
 from node.rollout.health_reports import PeerHealthReports
 
-SignedDeploymentRevisions = Mapping[tuple[str, int], Deployment]
+DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
 """(Name, revision) → deployment, for the newest, running and rollback revisions."""
 
 
@@ -114,7 +114,7 @@ def check_revision_change(
 
 
 def missing_rollback_targets(
-    newest: Iterable[Deployment], revisions: SignedDeploymentRevisions
+    newest: Iterable[Deployment], revisions: DeploymentsByRevision
 ) -> frozenset[tuple[str, int]]:
     """Return the deployment name and revision of each rollback target that is not stored."""
     targets = ((each.name, each.fallback) for each in newest if each.rollout and each.fallback)

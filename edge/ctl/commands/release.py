@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from edge.ctl.build import hub_images, origins
 from edge.ctl.commands.plan import exit_if_changed
-from edge.ctl.deploy.revisions import overrides
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
     DURATION_PARAM,
@@ -29,7 +28,8 @@ from edge.documents import Deployment, RestrictedKey
 from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
 from edge.names import deployment_of
-from edge.text_utils import join_truncated, replace_unprintable
+from edge.placement import slot_kinds
+from edge.text_utils import join_truncated, replace_unprintable, truncate
 from edge.trust import grants, release_rules
 
 NOTE_MAX_CHARACTERS = 256
@@ -125,7 +125,7 @@ def _select_workloads(newest: Deployment, target: str, key: RestrictedKey | None
         keys = join_truncated(sorted({each for e in named for each in e.deploy_keys}))
         problem = f"only {keys} may release it" if keys else "its manifest has no `deploy_keys`"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot release {target}: {problem}")
-    if not any(map(overrides.is_active, allowed)):
+    if not any(map(slot_kinds.is_active, allowed)):
         problem = f"cannot release {target}: it is stopped, so no replica could test the image"
         raise ConfigError(f"{problem}; an operator must start it first")
     return allowed
@@ -246,4 +246,4 @@ def _submit(
 def _one_line(note: str) -> str:
     """Shorten a note, which is often a whole commit message."""
     text = replace_unprintable(" ".join(note.split()))
-    return text if len(text) <= NOTE_MAX_CHARACTERS else f"{text[: NOTE_MAX_CHARACTERS - 1]}…"
+    return truncate(text, NOTE_MAX_CHARACTERS)

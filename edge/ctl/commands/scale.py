@@ -39,6 +39,7 @@ from edge.errors import ManifestError, TrustError
 from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
 from edge.names import deployment_of
+from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
 TIMEOUT_OPTION = click.option(
@@ -219,7 +220,7 @@ def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
     if request.verb == "scale":
         _check_scalable(base.name, selected, request)
     changed = {each.name: request.change(each) for each in selected}
-    if not request.is_stop and not any(map(overrides.is_active, changed.values())):
+    if not request.is_stop and not any(map(slot_kinds.is_active, changed.values())):
         example = f"`edgectl scale {base.name}/{selected[0].name} 1`"
         request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
     for name in (each.name for each in changed.values() if each.replicate and each.replicas > 1):
@@ -306,7 +307,7 @@ def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:
             f"returns to the settings of revision {base.version}"
         )
     jobs = all_at_once.awaited_jobs(draft.deployment.workloads)
-    for each in filter(overrides.is_active, draft.deployment.workloads):
+    for each in filter(slot_kinds.is_active, draft.deployment.workloads):
         if each.name in jobs:
             yield f"job {each.name} runs once for each revision, so it runs again"
     yield from draft.plan.unplaced

@@ -12,6 +12,7 @@ import msgspec
 from edge.api.nodes import NodeRow
 from edge.ctl.failover import voters
 from edge.documents import Operator
+from edge.quorum import quorum_size
 from edge.trust import Ledger, authority
 
 
@@ -41,7 +42,7 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
     stream = f"voters/{site}"
     version = document.version
     held = {row.id for row in rows if row.held.get(stream, 0) >= version}
-    need = voters.quorum_size(len(document.voters))
+    need = quorum_size(len(document.voters))
     gone = tuple(sorted(each for each in document.voters if each not in names))
     return VoterStatus(
         site=site,

@@ -18,6 +18,7 @@ from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Voters
 from edge.errors import ConfigError
+from edge.quorum import quorum_size
 from edge.trust import Ledger
 
 MAX_INITIAL_VOTERS = 5  # more tolerate more failures, but each renewal asks them all
@@ -45,11 +46,6 @@ def default_voters(devices: Iterable[EnrolledDevice]) -> tuple[str, ...]:
     """Return the IDs of a site's default lease quorum members: the first five devices by name."""
     ordered = sorted(devices, key=lambda each: each.name)
     return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
-
-
-def quorum_size(count: int) -> int:
-    """Return how many of ``count`` quorum members must agree to grant a lease."""
-    return count // 2 + 1
 
 
 def resolve_voters(

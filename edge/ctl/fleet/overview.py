@@ -14,7 +14,7 @@ from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
-from edge.text_utils import pluralise
+from edge.text_utils import pluralise, truncate
 
 SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
@@ -141,7 +141,7 @@ def _list_items(items: Sequence[Item], command: str, limit: int) -> Iterator[str
 
 def _shorten(line: str, columns: int) -> str:
     line = " ".join(line.splitlines())
-    return line if len(line) <= columns else f"{line[: columns - 1]}…"
+    return truncate(line, columns)
 
 
 def _sort(items: Iterable[Item]) -> tuple[Item, ...]:

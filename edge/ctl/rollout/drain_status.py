@@ -91,7 +91,7 @@ def volumes_of_stopped_workloads(
         owners = volumes.workloads_owning_volume(workloads, stored.volume)
         if stored.from_image and not stored.replaced:
             owners = tuple(each for each in workloads if each.name == workload_of(stored.slot))
-        if owners and not any(each.replicas or each.every for each in owners):
+        if owners and not any(map(slot_kinds.is_active, owners)):
             names.append(f"{stored.deployment}/{stored.volume}")
     return tuple(sorted(names))
 

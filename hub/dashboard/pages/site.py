@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.health.addresses import SiteAddress
 from edge.names import NodeName, Slot
+from edge.quorum import quorum_size
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
 from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
@@ -185,7 +186,7 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
     document = snapshot.rollouts.fleet.ledger.voters.get(site)
     if document is None or not document.voters:
         return ""
-    needed = len(document.voters) // 2 + 1
+    needed = quorum_size(len(document.voters))
     total = len(document.voters)
     present = [online[each] for each in document.voters if each in online]
     names = f": {join_truncated(present)}" if present else ""

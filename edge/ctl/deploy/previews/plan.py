@@ -21,7 +21,7 @@ from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
-from edge.placement import NodeView, Placement
+from edge.placement import NodeView, Placement, slot_kinds
 from edge.placement.assignment import explain_together
 from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
@@ -204,7 +204,7 @@ def _kind(node: str, current: str, *, is_same: bool) -> ReplicaChangeKind:
 def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
     running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
-    wanted = (each.name for each in after.workloads if overrides.is_active(each))
+    wanted = (each.name for each in after.workloads if slot_kinds.is_active(each))
     return tuple(name for name in wanted if name not in running)
 
 

@@ -12,13 +12,12 @@ from edge import placement, replicated_data
 from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
-from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover.prediction import Prediction
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.model.replication import VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
-from edge.placement import Load, NodeView, colocation, data_moves, volumes
+from edge.placement import Load, NodeView, colocation, data_moves, slot_kinds, volumes
 from edge.text_utils import format_reasons, join_truncated, pluralise
 from edge.trust import Ledger, secrets
 from edge.units import format_duration
@@ -154,7 +153,7 @@ def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
     after = inputs.after
     for workload in after.workloads:
         old = inputs.old_workloads.get(workload.name)
-        is_running = workload.run is None and overrides.is_active(workload)
+        is_running = workload.run is None and slot_kinds.is_active(workload)
         if not (before and old and is_running and volumes.writable_mount_sources(workload)):
             continue
         was_replicated = replicated_data.replicating_workload(before, old)

@@ -13,13 +13,9 @@ from edge.control_labels import SCALED_LABEL, STOPPED_LABEL, ReplicaSettings
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import slot_kinds
+from edge.placement.slot_kinds import is_active
 from edge.runs import dependencies
 from edge.text_utils import pluralise
-
-
-def is_active(workload: Workload) -> bool:
-    """Return whether a workload asks for any replicas."""
-    return bool(workload.every or workload.replicas)
 
 
 def is_stopped(workload: Workload) -> bool:

@@ -17,6 +17,7 @@ from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import slot_kinds
 from edge.rollout.shapes import Rollout, Wave
 from edge.text_utils import join_truncated
 
@@ -94,7 +95,7 @@ def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Itera
         old = current.get(new.name, new)
         before, after = map(overrides.describe_replicas, (old, new))
         override = overrides.describe_override(old)
-        if overrides.is_active(old) and not overrides.is_active(new):
+        if slot_kinds.is_active(old) and not slot_kinds.is_active(new):
             yield f"this undo stops {new.name}"
         elif override and before == after:
             yield f"{new.name} {override}; this undo keeps that"

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 from edge.ctl.failover import prediction
 from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
-from edge.ctl.failover.voters import quorum_size
 from edge.model import MIB, Port, Resources
 from edge.names import NodeName, Slot
 from edge.placement import Held, Load, NodeView
+from edge.quorum import quorum_size
 from netmesh.view import MeshView, Peer
 from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
