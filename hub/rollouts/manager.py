@@ -112,10 +112,28 @@ def rollout_specs(
             previous=history.deployment(name, newest.fallback),
             control=controls.get(name),
             aborted=aborted.get(name, 0),
+            abandoned=_abandoned_revisions(newest, history, controls.get(name)),
         )
         for name, newest in sorted(deployments.items())
         if newest.rollout is not None and newest.fallback
     }
+
+
+def _abandoned_revisions(
+    newest: Deployment, history: RevisionHistory, control: Control | None
+) -> frozenset[int]:
+    """Return the blue-green revisions since the rollback target that were never promoted.
+
+    Only the latest command is known, so any revision up to its target may have been promoted.
+    """
+    after = max(newest.fallback, control.target if control else 0)
+    documents = (each.document for each in history.revisions(newest.name))
+    return frozenset(
+        each.version
+        for each in documents
+        if isinstance(each, Deployment) and after < each.version < newest.version
+        if each.rollout and each.rollout.strategy == "blue-green"
+    )
 
 
 def deployments_to_schedule(

@@ -82,6 +82,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     version: int
     fallback: int
     units: tuple[RolloutReplica, ...]
+    abandoned: frozenset[int] = frozenset()
+    """The blue-green revisions that were replaced before their promotion."""
     together: bool = False
     """Whether all replicas on a device are updated together."""
     control: Control | None = None

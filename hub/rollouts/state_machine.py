@@ -287,7 +287,8 @@ def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateS
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
         return scope.version
-    if unit.can_roll_back and scope.fallback in {unit.assigned, unit.running}:
+    has_fallback = scope.fallback in {unit.assigned, unit.running}
+    if unit.can_roll_back and (has_fallback or unit.running in scope.abandoned):
         return scope.fallback
     for version in (unit.running, unit.assigned):
         if version not in {0, scope.version}:

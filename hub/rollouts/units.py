@@ -41,6 +41,8 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The operator's latest rollout command (such as pause), for any revision."""
     aborted: int = 0
     """The newest revision whose rollout an operator aborted, or 0 for none."""
+    abandoned: frozenset[int] = frozenset()
+    """The blue-green revisions that were replaced before their promotion."""
 
 
 class FleetSnapshot(Struct, frozen=True, kw_only=True):
@@ -123,6 +125,7 @@ def collect_rollout_replicas(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
+        abandoned=spec.abandoned,
         together=newest.together,
         units=_with_dependencies(newest, units),
         has_pinned=bool(pinned),

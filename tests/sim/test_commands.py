@@ -250,6 +250,17 @@ def test_move_fails_if_the_source_returns_with_diverged_data(world) -> None:
     assert run(world, "move shop/db.1 --to n2 --timeout 60s") == ExitCode.ROLLOUT_FAILED
 
 
+def test_paused_third_revision_removes_an_unpromoted_one_from_a_returning_device(world) -> None:
+    rollout = ROLLOUT | {"strategy": "blue-green", "on_failure": "pause"}
+    db = SERVICE | {"replicas": 3, "failover": "none"}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    assert deploy(world, {"db": db | {"env": {"BUILD": "2"}}}, rollout=rollout) == ExitCode.OK
+    world.nodes["n3"].cut_power()
+    assert deploy(world.run_for(30), {"db": db | CRASH}, rollout=rollout) != ExitCode.OK
+    world.nodes["n3"].boot()
+    assert [e.version for e in world.run_for(30).container_runs if e.is_running] == [1, 1, 1]
+
+
 @pytest.mark.parametrize("is_promoted", [False, True])
 def test_dependant_waits_for_a_third_revision_at_the_one_that_serves(world, is_promoted) -> None:
     rollout = ROLLOUT | {"strategy": "blue-green", "on_failure": "pause", "keep_for": "10s"}
