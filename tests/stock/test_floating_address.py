@@ -40,7 +40,7 @@ DROP_IN = "/run/systemd/system/edge-node.service.d/no-arp.conf"
 
 @pytest.fixture(scope="module")
 def holder(device: Device) -> Iterator[Device]:
-    device.deploy(floating_device.SHOP)
+    device.deploy(floating_device.SHOP.replace("*", f"host={device.name}"))
     set_address(device.lab, device.lab.layout.floating_address)
     yield device
     set_address(device.lab, "--off")
