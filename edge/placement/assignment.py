@@ -287,7 +287,20 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
                     for name, why in _reasons(fleet, tied.ask, beside[slot]).items()
                 }
                 fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
+        if any(e.replicate and fleet.groups[ask.deployment, e.name].slots for e in services):
+            # The service creates a replicated volume, and could not if the job had been elsewhere.
+            why = f"the job shares a replicated volume with {names}, which is not on this device"
+            for slot in [slot for slot in alone if _is_new(fleet, group, slot)]:
+                reasons = dict.fromkeys(alone.pop(slot), why)
+                fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
         _place(fleet, [replace(group, slots=alone)])
+
+
+def _is_new(fleet: _Fleet, group: _Group, slot: Slot) -> bool:
+    """Return whether a replica has neither a device nor any data."""
+    return slot not in fleet.current and not fleet.data.locate_replica_data(
+        group.ask, [slot], group.slots[slot], occupied=(), shared=()
+    )
 
 
 def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:

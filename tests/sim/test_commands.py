@@ -172,6 +172,17 @@ def test_replica_without_failover_needs_no_lease_until_it_is_updated_to_strict(w
     assert not runner.check_safety(world)
 
 
+def test_job_leaves_a_new_replicated_volume_to_its_unscheduled_service(world) -> None:
+    volume = {"volumes": ["data:/data"]}
+    db = SERVICE | volume | {"replicate": {"every": "10s"}, "require": {"role": "db"}}
+    job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | volume
+    assert deploy(world, {"db": db, "report": job}) != ExitCode.OK
+    assert run(world, "deploy shop.toml --yes --allow-unplaced --timeout 60s") == ExitCode.OK
+    assert run(world.run(70), "node label n3 role=db") == ExitCode.OK
+    runs = {(each.slot, each.node) for each in world.run(130).container_runs}
+    assert runs == {("shop/db.1", "n3"), ("shop/report.1", "n3")}
+
+
 def test_failure_is_reported_while_an_operator_has_paused_the_rollout(world) -> None:
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK
     pausing = ROLLOUT | {"on_failure": "pause"}
