@@ -94,10 +94,15 @@ def move_request(workload: Workload, slot: str) -> tuple[NodeName, int] | None:
     return None
 
 
+def move_requests(workload: Workload) -> dict[str, str]:
+    """Return label → target device for a workload's moves, with or without data."""
+    prefixes = (REPLICA_MOVE_LABEL_PREFIX, MOVE_LABEL_PREFIX)
+    return {key: node for key, node in workload.prefer.items() if key.startswith(prefixes)}
+
+
 def without_move_requests(workload: Workload) -> Workload:
     """Return a workload without its replica move markers, so that no move is repeated."""
-    prefixes = (REPLICA_MOVE_LABEL_PREFIX, MOVE_LABEL_PREFIX)
-    return without_labels(workload, *(key for key in workload.prefer if key.startswith(prefixes)))
+    return without_labels(workload, *move_requests(workload))
 
 
 def with_drain_labels(

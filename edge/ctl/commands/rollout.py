@@ -141,8 +141,8 @@ def roll_back(
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
 
-    The default is the previous revision, not counting those of `edgectl scale`, `stop` and
-    `start`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
+    The default is the previous revision, not counting those of `edgectl scale`, `stop`, `start`
+    and `move`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
     Exit codes are those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
@@ -175,7 +175,7 @@ def history(opts: GlobalOptions, name: str) -> None:
         | {"signed_by": signers.get(row.version, ""), "note": notes.get(row.version, "")}
         for row in rows
     ]
-    texts = {each.version: each.note or overrides.summarise_overrides(each) for each in revisions}
+    texts = {each.version: each.note or undo.summarise_commands(each) for each in revisions}
     images = origins.describe_new_images(revisions)
     opts.print_result(data, rollout_text.format_history(rows, texts, signers, images))
 
@@ -217,7 +217,6 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     if any(row.version == number and row.is_rolled_back for row in rows):
         terminal.print_message(f"warning: revision {number} of {name} was rolled back before")
     workloads = undo.workloads_to_restore(newest, old, keep_overrides=to is None)
-    terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(
         name=name,
         workloads=workloads,
@@ -230,6 +229,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
         is_yes=is_yes,
     )
     draft = pipeline.prepare_deploy(fleet, content)
+    terminal.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
     warnings = (*undo.override_warnings(newest, workloads), *sealed, *draft.plan.warnings)
     plan = replace(draft.plan, warnings=warnings)

@@ -3,7 +3,7 @@
 An undo signs old content as a new revision. It uses the newest revision's rollout
 settings, and gets its own rollback target like any other. By default it restores the
 newest revision's rollback target, or else the previous revision. That default skips the revisions
-of `edgectl scale`, `stop` and `start`, and keeps the current overrides.
+of `edgectl scale`, `stop`, `start` and `move`, and keeps the current overrides.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -47,29 +47,49 @@ def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested:
 def previous_content(
     newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
 ) -> Deployment:
-    """Return the revision that a default undo restores, skipping changes of overrides only."""
+    """Return the revision that a default undo restores, skipping overrides and moves."""
     kept = {row.version for row in rows if not row.deleted}
     content = _content(newest)
     revision = newest
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
-        is_overridden = bool(overrides.summarise_overrides(revision))
-        is_move = any(
-            each != control_labels.without_move_requests(each) for each in revision.workloads
-        )
-        if (is_overridden or is_move) and not revision.fallback and parent.fallback in kept:
+        is_command = bool(summarise_commands(revision))
+        if is_command and not revision.fallback and parent.fallback in kept:
             # After a failed rollout, an override or a move is based on its rollback target.
             target = load(parent, parent.fallback)
             parent = target if _content(target) == content else parent
-        is_skipping = is_overridden or revision is not newest
-        if _content(parent) != content or not (
-            is_skipping or overrides.summarise_overrides(parent)
-        ):
+        is_skipping = is_command or revision is not newest
+        if _content(parent) != content or not (is_skipping or summarise_commands(parent)):
             return parent
         revision = parent
-    problem = "its earlier revisions differ only by `edgectl scale`, `stop` or `start`"
+    problem = "its earlier revisions differ only by `edgectl scale`, `stop`, `start` or `move`"
     advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
     raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+
+
+def summarise_commands(revision: Deployment) -> str:
+    """List the overrides and move requests of a revision; "" if it has none."""
+    moves = (
+        f"move of {workload.name} to {node}"
+        for workload in revision.workloads
+        for node in control_labels.move_requests(workload).values()
+    )
+    return ", ".join(filter(None, (overrides.summarise_overrides(revision), *moves)))
+
+
+def describe_undo(newest: Deployment, restored: Deployment, number: int) -> str:
+    """Describe an undo to revision ``number``, which deploys ``restored``."""
+    if number == newest.version:
+        return f"retrying revision {number}"
+    has_same_overrides = overrides.summarise_overrides(newest) == overrides.summarise_overrides(
+        restored
+    )
+    if has_same_overrides and _content(newest) == _content(restored):
+        return (
+            f"nothing to roll back: revision {newest.version} has the same workloads as {number};"
+            f" choose another from `edgectl rollout history {newest.name}` with --to"
+        )
+    return f"rolling back from revision {newest.version} to {number}"
 
 
 def workloads_to_restore(

@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge import control_labels
 from edge.api.deployments import Revision
 from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
@@ -97,6 +98,7 @@ def test_drops_removed_devices_from_waves():
 
 
 OLD, NEW, BAD = (a.workload(replicas=2, env={"V": each}) for each in ("old", "new", "bad"))
+MOVED = control_labels.with_move_request(NEW, "web/web.1", "n2", 1)
 stop, scale = overrides.stop_workload, overrides.scale_workload
 
 
@@ -115,6 +117,9 @@ def undone(*workloads, fallbacks=()):
     ("history", "expected"),
     [
         ((OLD, NEW), OLD),
+        ((OLD, NEW, MOVED), OLD),
+        ((OLD, NEW, MOVED, NEW), OLD),
+        ((OLD, NEW, MOVED, BAD), NEW),
         ((OLD, NEW, stop(NEW), NEW), OLD),
         ((OLD, NEW, scale(NEW, 5)), scale(OLD, 5)),
         ((OLD, NEW, scale(NEW, 5), stop(scale(NEW, 5))), stop(scale(OLD, 5))),
