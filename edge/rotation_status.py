@@ -1,6 +1,6 @@
 """Describes a secret rotation: what it will do, and how far it has got."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import Struct
 
@@ -94,3 +94,18 @@ def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Ite
             yield f"updating the file and sending {workload.reload} to {listed}{pace}"
         else:
             yield f"updating the file of {listed}{pace}, without a restart or a signal"
+
+
+def describe_success(deployment: Deployment, workloads: Collection[str]) -> str:
+    """Describe a finished rotation. Health says nothing about a file that was never read."""
+    commands = [
+        f"`edgectl restart {deployment.name}/{name}`"
+        for name, each in rules.services_with_secrets(deployment).items()
+        if name in workloads and not (each.reload or rules.recreates_container(each))
+    ]
+    if not commands:
+        return "the replicas are healthy with the new value"
+    return (
+        "the file is updated, but a program that reads it only at startup still uses the old"
+        f" value; run {' and '.join(commands)}, or set `reload` for future changes"
+    )

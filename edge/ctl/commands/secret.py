@@ -35,7 +35,7 @@ from edge.ctl.waiting.deploy import Rotation
 from edge.documents import Deployment
 from edge.errors import RequestError, StoreError, TrustError
 from edge.registry import access
-from edge.text_utils import join_truncated
+from edge.text_utils import closest_match, join_truncated
 
 approve_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
 
@@ -87,7 +87,9 @@ def set_secret(  # noqa: PLR0913 - one for each option
             _require_not_running(fleet, owner)
             terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
         elif short not in uses:
-            terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
+            similar = closest_match(short, uses)
+            hint = f"; did you mean {similar!r}?" if similar else ""
+            terminal.print_message(f"deployment {owner!r} does not use {short!r} yet{hint}")
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
         users = []
@@ -147,7 +149,8 @@ def _wait_for_rotation(
     fleet: Fleet, deployment: Deployment, workloads: set[str], timeout: float | None
 ) -> None:
     watch.wait_for_revision(fleet, [Rotation(deployment=deployment, workloads=workloads)], timeout)
-    terminal.print_message(f"{deployment.name}: the replicas are healthy with the new value")
+    result = rotation_status.describe_success(deployment, workloads)
+    terminal.print_message(f"{deployment.name}: {result}")
 
 
 @secret.command()

@@ -104,3 +104,13 @@ def test_compose_deploy_waits_for_the_rotation(is_new, state, code):
     with pytest.raises(CommandExit) as caught:
         loop.wait(steps, loop.periodic(lambda: deployment_rows(row(state))), 0)
     assert caught.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("target", "reload", "needs_restart"),
+    [("/pw", "", True), ("/pw", "SIGHUP", False), ("$PW", "", False)],
+)
+def test_success_suggests_a_restart_if_nothing_loads_the_file(target, reload, needs_restart):
+    workload = a.workload(secrets={"pw": target}, reload=reload)
+    text = rotation_status.describe_success(a.deployment(workloads=(workload,)), {"web"})
+    assert ("edgectl restart web/web" in text) == needs_restart
