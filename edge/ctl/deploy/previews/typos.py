@@ -1,0 +1,58 @@
+"""Warns if a container port or mount path changes, although the program that uses it does not."""
+
+from collections.abc import Collection, Iterator
+from pathlib import PurePosixPath
+
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.model import Workload
+from edge.services import egress
+
+
+def find_likely_typos(inputs: ImpactInput) -> Iterator[str]:
+    for new in inputs.after.workloads:
+        old = inputs.old_workloads.get(new.name)
+        if old and old.image == new.image and _configuration(old) == _configuration(new):
+            yield from _changed_ports(old, new)
+            yield from _changed_paths(old, new, inputs.old_image_volumes.get(new.name, ()))
+
+
+def _configuration(workload: Workload) -> tuple[object, ...]:
+    """Return the settings from which a program can learn its ports and paths."""
+    return (
+        workload.entrypoint,
+        workload.working_folder,
+        workload.command,
+        workload.env,
+        workload.files,
+        workload.mounts,
+    )
+
+
+def _changed_ports(old: Workload, new: Workload) -> Iterator[str]:
+    """Warn if another port is published instead of the one that the health check uses."""
+    if new.health is None or not (new.health.http or new.health.tcp):
+        return
+    host, checked = egress.probe_endpoint(new.health)
+    before = {port.container for port in old.ports if port.protocol == "tcp"}
+    after = {port.container for port in new.ports if port.protocol == "tcp"}
+    if not host and checked in before - after and (added := after - before):
+        yield (
+            f"{new.name}: publishes container port {min(added)} instead of {checked}, but its"
+            f" health check still uses {checked}; check `ports`, which are HOST:CONTAINER"
+        )
+
+
+def _changed_paths(old: Workload, new: Workload, image_paths: Collection[str]) -> Iterator[str]:
+    """Warn if a writable volume moves to a path that neither the image nor the settings name."""
+    targets = {volume.source: volume.target for volume in new.volumes}
+    for volume in old.volumes:
+        target = targets.get(volume.source)
+        is_mounted = any(PurePosixPath(volume.target).is_relative_to(e.target) for e in new.volumes)
+        if target is None or is_mounted or volume.read_only:
+            continue
+        if target not in image_paths and target not in repr(_configuration(new)):
+            yield (
+                f"{new.name}: volume {volume.source} moves from {volume.target} to {target}, but"
+                f" the image and its settings are unchanged; if the program uses {volume.target},"
+                " it starts without its data"
+            )
