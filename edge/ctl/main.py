@@ -111,6 +111,8 @@ class LazyGroup(click.Group):
         try:
             return super().resolve_command(ctx, args)
         except NoSuchCommand as error:
+            if error.command_name in {"rollback", "undo"}:
+                ctx.fail(f"No such command {error.command_name!r}. Did you mean 'rollout undo'?")
             raise NoSuchCommand(error.command_name, possibilities=COMMANDS, ctx=ctx) from error
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002

@@ -52,7 +52,7 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """
     holds_ports = workload.network == "bridge" and workload.ports
     if holds_ports and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is in use by the old replica"
+        return f"host port {workload.ports[0].host} can have only one listener"
     return never_beside(workload, order)
 
 

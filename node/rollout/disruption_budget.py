@@ -329,7 +329,7 @@ class DisruptionBudget(Struct, kw_only=True):
             return _Weight(other.name, count, count, "goes first")
         if other.intent is not None and other.intent.down:
             return _Weight(other.name, count, count, "is not ready")
-        why = "does not answer" if other.device in self._silent else ""
+        why = "does not answer" if silent_for >= SILENT_PEER_GRACE_PERIOD else ""
         return _Weight(other.name, count, count, why)
 
     def _ask(self, inputs: BudgetInput, now: float) -> list[PeerMessage]:

@@ -207,7 +207,7 @@ def test_rejects_stop_first_with_zero_max_unavailable() -> None:
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('ports = ["8080:80"]\n', "host port 8080 is in use by the old replica"),
+        ('ports = ["8080:80"]\n', "host port 8080 can have only one listener"),
         ('failover = "strict"\n', "strict failover allows only one running copy"),
     ],
 )
@@ -223,7 +223,7 @@ def test_rejects_zero_max_unavailable_if_a_replica_must_stop_first() -> None:
     error = refusal("max_unavailable = 0", workload=port)
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
     assert "cannot replace web when none may be unavailable" in error.problem
-    assert "host port 8080 is in use by the old replica" in error.problem
+    assert "host port 8080 can have only one listener" in error.problem
 
 
 def test_window_needs_only_opens_and_lasts() -> None:

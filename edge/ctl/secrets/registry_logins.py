@@ -91,7 +91,12 @@ def registries_in_secrets(fleet: Fleet, secrets: Iterable[str]) -> tuple[str, ..
     wanted = {name for name in secrets if access.is_login_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(key for key in decrypt_logins(fleet) if access.login_secret_name(key) in wanted)
+    return tuple(
+        key
+        for key, each in decrypt_logins(fleet).items()
+        if access.login_secret_name(key) in wanted
+        if each.has_login or (each.mirror and each.mirror.has_login)
+    )
 
 
 def logins_for_deployment(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:

@@ -50,12 +50,12 @@ def _failovers(failures: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:
 
 
 def _outages(events: Iterable[Event]) -> Iterator[AutoRecovery]:
-    """Yield the broker's outages, during which devices keep running."""
+    """Yield the broker's outages, during which the hub cannot see the devices."""
     lost_at = 0.0
     for event in events:
         if event.kind == "disconnected" and event.subject == "broker":
             lost_at = lost_at or event.at
         elif event.kind == "connected" and lost_at:
-            text = f"Broker down for {format_duration(event.at - lost_at)}: nothing stopped"
-            yield AutoRecovery(at=lost_at, text=text, seconds="0 s")
+            text = "The hub lost the broker and reconnected"
+            yield AutoRecovery(at=lost_at, text=text, seconds=format_duration(event.at - lost_at))
             lost_at = 0.0

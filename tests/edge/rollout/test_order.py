@@ -19,7 +19,7 @@ def test_workload_without_exclusive_resources_starts_first():
     ("workload", "why"),
     [
         (a.workload(failover="strict"), "strict failover allows only one running copy"),
-        (a.workload(ports=PORTS), "host port 8080 is in use by the old replica"),
+        (a.workload(ports=PORTS), "host port 8080 can have only one listener"),
         (a.workload(network="host"), "both would listen on the host's network"),
         (a.workload(volumes=WRITABLE), "both would write to volume files"),
         (a.workload(devices=("/dev/video0",)), "both would use /dev/video0"),

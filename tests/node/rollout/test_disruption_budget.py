@@ -81,8 +81,15 @@ def test_update_is_granted_once_all_peers_reply() -> None:
     assert [device for device, _ in first.messages] == ["d-n8", "d-n9"]
     (one, two) = replies_to(first.messages)
     second = budget.step(inputs, [one], NOW + 0.01)
-    assert second.waits == "waiting for neighbours: n9 does not answer"
+    assert second.waits == first.waits
     assert budget.step(inputs, [two], NOW + 0.02).is_granted
+
+
+def test_a_peer_that_stays_silent_is_named() -> None:
+    budget = new_budget()
+    inputs = budget_input(peer("n9"))
+    budget.step(inputs, [], NOW)
+    assert "n9" in budget.step(inputs, [], NOW + SILENT_PEER_GRACE_PERIOD).waits
 
 
 def test_replies_include_replicas_that_are_down_here() -> None:

@@ -18,7 +18,7 @@ def recovered(events: tuple[Event, ...], now: float = NOW) -> list[tuple[str, st
 def test_lists_recoveries_newest_first_with_downtime() -> None:
     assert recovered(corner_shops.fault_events()) == [
         ("store-7: 2 replicas moved to neighbours", "8.1 s"),
-        ("Broker down for 4 min: nothing stopped", "0 s"),
+        ("The hub lost the broker and reconnected", "4 min"),
     ]
 
 

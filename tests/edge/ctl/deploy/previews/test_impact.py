@@ -136,7 +136,7 @@ def test_stop_first_estimates_downtime_and_remaining_replicas():
     plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     (message,) = plan.losses
     assert message == (
-        "web: stop-first, because host port 80 is in use by the old replica: each replica is"
+        "web: stop-first, because host port 80 can have only one listener: each replica is"
         " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
         " 2 of 3 replicas keep serving"
     )
