@@ -5,12 +5,13 @@ device's replica is down unless it failed over. An offline device's replica is a
 running.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge.api.alerts import AlertRow
 from edge.api.nodes import ReplicaRow
-from edge.health import Problem
+from edge.health import Kind, Problem
 from edge.health.replicas import FAILURE_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
 
@@ -55,10 +56,13 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
 
 
 def summarise_replicas(
-    rows: Iterable[ReplicaRow], states: Mapping[str, str], problems: Iterable[Problem]
+    rows: Iterable[ReplicaRow],
+    states: Mapping[str, str],
+    problems: Sequence[Problem],
+    alerts: Iterable[AlertRow] = (),
 ) -> dict[str, ReplicaSummary]:
     """Return a summary of each scheduled replica, by ID; ``states`` has the device states."""
-    failing = {(e.subject.slot, e.subject.node) for e in problems if e.kind in FAILURE_KINDS}
+    failing = _down_replicas(problems, alerts)
     best: dict[str, ReplicaSummary] = {}
     wanted: set[str] = set()
     for row in rows:
@@ -74,8 +78,20 @@ def summarise_replicas(
     return {slot: replica for slot, replica in best.items() if slot in wanted}
 
 
-def _rank(replica: ReplicaSummary) -> tuple[int, int]:
-    return BADGES_HEALTHIEST_FIRST.index(replica.badge), -replica.row.term
+def _down_replicas(problems: Sequence[Problem], alerts: Iterable[AlertRow]) -> set[tuple[str, str]]:
+    """Return the ID and device of each replica that fails, or whose outage has raised an alert."""
+    alerting = {(each.kind, name) for each in alerts for name in each.subjects}
+    down = {(e.subject.slot, e.subject.node) for e in problems if e.kind in FAILURE_KINDS}
+    for outage in (each for each in problems if each.kind is Kind.WORKLOAD_DOWN):
+        if (outage.kind.alert, outage.subject.name) in alerting:
+            down.update((row.slot, row.node) for row in outage.replicas)
+    return down
+
+
+def _rank(replica: ReplicaSummary) -> tuple[bool, int, int]:
+    """Rank the healthiest first. A standby that still waits does not hide the assigned replica."""
+    is_standby = replica.badge == "wait" and not replica.row.wanted
+    return is_standby, BADGES_HEALTHIEST_FIRST.index(replica.badge), -replica.row.term
 
 
 def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:

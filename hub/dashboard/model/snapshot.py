@@ -89,7 +89,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
     rows = health_rows.collect_rows(state, now, view)
     problems = tuple(each for each in health.find_problems(rows) if each.needs_attention)
     states = {row.name: row.state for row in rows.nodes}
-    slots = replicas.summarise_replicas(rows.replicas, states, problems)
+    slots = replicas.summarise_replicas(rows.replicas, states, problems, extras.alerts)
     summaries = devices.summarise_devices(view.fleet, rows, slots)
     failed = failures.find_failures(extras.events)
     return DashboardSnapshot(

@@ -88,7 +88,7 @@ def list_items(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
         elif not (problem.kind is Kind.JOB_FAILED and _is_shown_as_down(problem, snapshot)):
             others.append(problem)
     items = [
-        *_dead(by_state["dead"]),
+        *_dead(by_state["dead"], snapshot.problems),
         *_failing(failing, snapshot),
         *_unschedulable(unschedulable),
         *_offline(by_state["offline"], snapshot.devices.values()),
@@ -139,7 +139,8 @@ def _subject_and_link(site: str, group: Sequence[DeviceSummary]) -> tuple[str, s
     return f"{len(group)} devices of {site}", f"/sites/{site}"
 
 
-def _dead(dead: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+def _dead(dead: Iterable[DeviceSummary], problems: Iterable[Problem]) -> Iterator[AttentionItem]:
+    outage_sites = {site for each in problems if each.kind in OUTAGE_KINDS for site in each.sites}
     for site, group in group_by_site(dead):
         down = [each.name for device in group for each in device.down_replicas]
         moved = sum(len(device.moved) for device in group)
@@ -153,8 +154,8 @@ def _dead(dead: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             brief = f"{outage}{also}."
         else:
             covered = "a neighbour took over" if moved else "the device had no replicas to run"
-            text = f"No service is down: {covered}."
             brief = as_sentence(covered)
+            text = brief if site in outage_sites else f"No service is down: {covered}."
         yield AttentionItem(
             badge="down" if down else "warning",
             title=f"{subject} {is_or_are(len(group))} dead",
@@ -295,8 +296,11 @@ def _group(problems: Iterable[Problem], snapshot: DashboardSnapshot) -> Iterator
         at = began.get((kind.alert or "", subjects[0].name), 0.0)
         if kind.check == "rollouts" and (rollout := snapshot.rollouts.rollouts.get(deployment)):
             at = rollout.step.memory.since
+        is_down = kind is Kind.REPLICA_PENDING and any(
+            _is_shown_as_down(e, snapshot) for e in group
+        )
         yield AttentionItem(
-            badge=BADGE_BY_KIND.get(kind, "warning"),
+            badge="down" if is_down else BADGE_BY_KIND.get(kind, "warning"),
             title=f"{join_truncated(each.name for each in subjects)}: {kind.title}",
             href=_href(subjects, snapshot),
             at=at,
