@@ -46,6 +46,7 @@ AlertKind = Literal[
     "broker-unreachable",
     "address-conflict",
     "address-down",
+    "voter-lost",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

@@ -62,6 +62,7 @@ _CHECKS = (
     replicas.check_restarts,
     volumes.check_lost_data,
     volumes.check_replication,
+    volumes.check_diverged,
     volumes.check_moves,
     replicas.check_drains,
     hubs.check_rejections,

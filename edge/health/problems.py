@@ -73,7 +73,9 @@ class Kind(Enum):
     DNS_NOT_SERVED = _Names("dns")
     NO_VOTERS = _Names("voters")
     QUORUM_LOST = _Names("voters")
-    VOTER_GONE = _Names("voters")
+    VOTER_GONE = _Names("voters", "voter-lost")
+    UNUSED_VOTER_GONE = _Names("voters")
+    """No replica at its site needs a quorum."""
 
     SECRET_MISSING = _Names("secrets", "secret-unsealed")
     SECRET_UNDELIVERED = _Names("secrets", "secret-unsealed")
@@ -125,6 +127,8 @@ class Kind(Enum):
     VOLUME_DIVERGED = _Names("volumes", "data-left-behind")
     VOLUME_DETACHED = _Names("volumes")
     REPLICATION_LAG = _Names("replication", "replication-lag")
+    REPLICATION_BLOCKED = _Names("replication", "replication-lag")
+    """All online neighbours have too many diverged volumes, so waiting does not help."""
     FIRST_SYNC = _Names("replication", "replication-lag")
     MOVE_FAILED = _Names("moves")
     DRAIN_UNFINISHED = _Names("moves")

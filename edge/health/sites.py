@@ -45,7 +45,7 @@ def check_voters(rows: FleetRows) -> Iterator[Problem]:
         if f"voters/{site}" in rows.unverified_documents:  # unverifiable, not absent
             continue
         if site in voters:
-            yield from _check_quorum(rows, site, voters[site].voters)
+            yield from _check_quorum(rows, site, voters[site].voters, is_used=site in strict_sites)
         else:
             summary = (
                 f"site {site} has no voters (quorum), so replicas with strict failover cannot run"
@@ -54,18 +54,24 @@ def check_voters(rows: FleetRows) -> Iterator[Problem]:
             yield Problem(Kind.NO_VOTERS, site_subject(site), "error", summary, advice)
 
 
-def _check_quorum(rows: FleetRows, site: str, voters: Sequence[str]) -> Iterator[Problem]:
+def _check_quorum(
+    rows: FleetRows, site: str, voters: Sequence[str], *, is_used: bool
+) -> Iterator[Problem]:
     ledger = rows.ledger
     subject = site_subject(site)
     command = f"edgectl site voters {site}"
     absent = []
     for voter in voters:
-        if ledger.site_of(voter) != site or ledger.is_revoked(voter) or not ledger.may_run(voter):
+        if not ledger.can_vote(voter, site):
             absent.append(voter)
             summary = f"site {site}: voter {voter} is not an approved device of the site"
-            yield Problem(
-                Kind.VOTER_GONE, subject, "notice", summary, f"{command} --remove {voter}"
-            )
+            advice = f"{command} --remove {voter}"
+            if is_used:
+                summary += ", and counts as failed in the quorum for strict failover"
+                advice += ", and --add another device"
+                yield Problem(Kind.VOTER_GONE, subject, "warning", summary, advice)
+            else:
+                yield Problem(Kind.UNUSED_VOTER_GONE, subject, "notice", summary, advice)
             continue
         name = ledger.members[voter].member.name
         if name not in rows.devices or not rows.devices[name].reporting:

@@ -8,10 +8,11 @@ from edge.health.problems import Kind, Problem, deployment_subject, device_subje
 from edge.health.rows import FleetRows
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
-from edge.replicated_data import DeviceData
+from edge.replicated_data import DeviceData, ReplicatedUnit
 from edge.text_utils import join_truncated
 
 MAX_NAMED_VOLUMES = 3  # in one message
+BLOCKED_ADVICE = "edgectl volumes, and remove the diverged versions that you do not need"
 
 
 def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
@@ -21,7 +22,6 @@ def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
         subject = deployment_subject(volume.slot, device.site if device else "")
         summary = f"{volume.summary}; {volume.remedies}"
         yield Problem(Kind.VOLUME_LEFT_BEHIND, subject, "error", summary, volume.command)
-    yield from _diverged_volumes(rows)
     for name in rows.detached:
         summary = f"no replica mounts the data in {name} any more"
         advice = "mount the volume in the manifest, or delete its data: edgectl volumes remove"
@@ -52,7 +52,7 @@ def _vanished_volumes(rows: FleetRows) -> Iterator[Problem]:
         )
 
 
-def _diverged_volumes(rows: FleetRows) -> Iterator[Problem]:
+def check_diverged(rows: FleetRows) -> Iterator[Problem]:
     """Yield the versions that devices kept when another became the original, unless mounted."""
     for device in rows.devices.values():
         for stored in device.volumes or ():
@@ -62,15 +62,31 @@ def _diverged_volumes(rows: FleetRows) -> Iterator[Problem]:
             if volumes.workloads_owning_volume(deployment.workloads, stored.volume):
                 continue
             name = f"{stored.deployment}/{stored.volume}@{device.name}"
-            original = data_moves.original_volume_name(stored.volume, deployment.workloads)
-            origin = f"{stored.deployment}/{original}@{device.name}"
+            origin = data_moves.original_volume_name(stored.volume, deployment.workloads)
+            summary = (
+                f"volume {name} has diverged: it may have writes that the running replica lacks"
+            )
+            if replicated_data.uses_replication([deployment]):
+                summary += f"; {_describe_standby_limit(device, deployment.name, origin)}"
             yield Problem(
                 Kind.VOLUME_DIVERGED,
                 deployment_subject(name, device.site),
                 "error",
-                f"volume {name} has diverged: it may have writes that the running replica lacks",
-                replicated.version_advice(origin),
+                summary,
+                replicated.version_advice(f"{stored.deployment}/{origin}@{device.name}"),
             )
+
+
+def _is_at_standby_limit(device: NodeRow, deployment: str, names: Iterable[str]) -> bool:
+    count = data_moves.count_diverged(device.volumes or (), deployment, names)
+    return count >= data_moves.MAX_DIVERGED_VOLUMES
+
+
+def _describe_standby_limit(device: NodeRow, deployment: str, volume: str) -> str:
+    limit = f"{data_moves.MAX_DIVERGED_VOLUMES} diverged versions"
+    if _is_at_standby_limit(device, deployment, [volume]):
+        return f"{device.name} cannot be a standby until it has fewer than {limit}"
+    return f"{device.name} will stop being a standby at {limit}"
 
 
 def check_replication(rows: FleetRows) -> Iterator[Problem]:
@@ -81,14 +97,26 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
     for unit in replicated_data.find_lagging_units(
         rows.effective, devices, rows.replicas, rows.previous
     ):
+        kind = _classify_lag(rows, unit)
         yield Problem(
-            Kind.FIRST_SYNC if unit.is_syncing_first_copy else Kind.REPLICATION_LAG,
+            kind,
             deployment_subject(unit.slot, unit.device.site),
-            "notice" if unit.is_syncing_first_copy else "error",
+            "notice" if kind is Kind.FIRST_SYNC else "error",
             unit.summary,
-            unit.advice,
+            BLOCKED_ADVICE if kind is Kind.REPLICATION_BLOCKED else unit.advice,
             can_start_alert=unit.device.is_reporting,
         )
+
+
+def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind:
+    name = deployment_of(unit.slot)
+    deployment = rows.effective.get(name)
+    names = replicated.replicated_volumes(deployment, unit.slot) if deployment else ()
+    site = rows.devices_by_site.get(unit.device.site, ())
+    neighbours = [each for each in site if each.reporting and each.name != unit.device.name]
+    if neighbours and all(_is_at_standby_limit(each, name, names) for each in neighbours):
+        return Kind.REPLICATION_BLOCKED
+    return Kind.FIRST_SYNC if unit.is_syncing_first_copy else Kind.REPLICATION_LAG
 
 
 def check_moves(rows: FleetRows) -> Iterator[Problem]:

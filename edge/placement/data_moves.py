@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edge import control_labels
 from edge.control_labels import MOVE_ALL, MOVE_WITHOUT_FAILOVER
-from edge.model import Workload
+from edge.model import VolumeStatus, Workload
 from edge.model.replication import DataStatus, Replicate
 from edge.names import LABEL_MAX, NodeName, Slot
 from edge.placement import colocation, volumes
@@ -107,3 +107,9 @@ def diverged_versions(volume: str, stored: Iterable[str]) -> tuple[str, ...]:
     """Return those of a deployment's ``stored`` volumes that are diverged versions of one."""
     numbered = ((e, int(e.rpartition("-")[2])) for e in stored if is_diverged_volume(e))
     return tuple(sorted(e for e, number in numbered if e == diverged_volume_name(volume, number)))
+
+
+def count_diverged(stored: Iterable[VolumeStatus], deployment: str, names: Iterable[str]) -> int:
+    """Return the most diverged versions that a device reports of any of these volumes."""
+    own = [each.volume for each in stored if each.deployment == deployment]
+    return max((len(diverged_versions(name, own)) for name in names), default=0)

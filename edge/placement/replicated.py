@@ -159,9 +159,10 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
         offline = join_truncated(each.node for each in with_files)
         wait = f"bring back {offline}, or " if offline else ""
         restore = f"restore a backup and run `{promotion.command}`"
+        versions = "first check `edgectl volumes` for a version that is newer than the backup"
         return Recovery(
             state=f"{state}, and no online device has a copy",
-            remedy=f"{wait}{restore}, which leaves all later writes behind",
+            remedy=f"{wait}{restore}, which leaves all later writes behind; {versions}",
             promotion=promotion,
             has_copy=False,
         )

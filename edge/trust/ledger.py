@@ -269,6 +269,10 @@ class Ledger:
         enrolled = self.members.get(device) if self.closed else None
         return enrolled is not None and enrolled.member.voucher in self.closed
 
+    def can_vote(self, device: str, site: str) -> bool:
+        """Return whether a voter is still an approved device of its site."""
+        return self.site_of(device) == site and not self.is_revoked(device) and self.may_run(device)
+
     def has_ended(self, name: str) -> bool:
         """Return whether a deployment has been deleted."""
         is_known = self.owner(f"deployment/{name}") is not None

@@ -20,6 +20,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
     Kind.ADDRESS_CONFLICT: 30.0,  # two devices hold it briefly in a handover
     Kind.ADDRESS_DOWN: 30.0,
+    Kind.VOTER_GONE: MINUTE,  # the operator may be replacing it
     Kind.SECRET_MISSING: MINUTE,
     Kind.SECRET_UNDELIVERED: MINUTE,
     Kind.ROLLOUT_BLOCKED: MINUTE,

@@ -43,6 +43,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     ),
     "address-conflict": ("sites have a conflict over their floating address", "edgectl doctor"),
     "address-down": ("sites have no device that holds their floating address", "edgectl doctor"),
+    "voter-lost": ("sites have a voter that can no longer vote", "edgectl doctor"),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
     "data-left-behind": (
         "replicas or volumes have data that was left behind or has diverged",

@@ -7,7 +7,7 @@ import click
 
 from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.commands.shared.rotation_advice import print_rotation_advice
+from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
 from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -239,12 +239,12 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         if not yes:
             listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
-        fleet.snapshot.documents("secret/", warn=False)
+        fetch_advice_input(fleet)
         identities = tuple(devices.values())
         fleet.submit(build_next_revocation_list(fleet, devices=identities))
         for name in devices:
             terminal.print_message(f"{name}: revoked")
-        print_rotation_advice(fleet, set(identities))
+        print_revocation_advice(fleet, set(identities))
 
 
 def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:

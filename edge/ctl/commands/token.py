@@ -10,7 +10,7 @@ import click
 from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.commands.shared import join_file_output
-from edge.ctl.commands.shared.rotation_advice import print_rotation_advice
+from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
 from edge.ctl.fleet import approval, join_command
 from edge.ctl.fleet.fleet import Fleet, normalise_hub_url, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -159,10 +159,10 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
-        fleet.snapshot.documents("secret/", warn=False)
+        fetch_advice_input(fleet)
         fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
         terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
-        print_rotation_advice(fleet, {device})
+        print_revocation_advice(fleet, {device})
     return document
 
 
@@ -200,11 +200,11 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and the {devices} it admitted?", abort=True, err=True)
-        fleet.snapshot.documents("secret/", warn=False)
+        fetch_advice_input(fleet)
         admitted = _admitted_devices(fleet, identity)
         fleet.submit(build_next_revocation_list(fleet, vouchers=(identity,)))
         terminal.print_message(f"revoked token {identity} and {devices}")
-        print_rotation_advice(fleet, admitted)
+        print_revocation_advice(fleet, admitted)
 
 
 def _admitted_devices(fleet: Fleet, identity: str) -> set[str]:

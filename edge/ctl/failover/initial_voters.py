@@ -43,10 +43,15 @@ def plan_failover(
     ledger = fleet.ledger
     initial = voter_status.choose_initial_voters(ledger, fleet.local_operator, rest) if rest else {}
     names = voter_status.voter_names(ledger, sites, initial) | dict(named)
+    lost = {
+        site: [each for each in ledger.voters[site].voters if not ledger.can_vote(each, site)]
+        for site in rest & ledger.voters.keys()
+    }
+    inputs = msgspec.structs.replace(inputs, voters=names, lost_voters=lost)
     return FailoverPlan(
         documents=tuple(next_voter_list_document(fleet, site, initial[site]) for site in initial),
         voters=tuple(_describe_voters(fleet, site, names[site]) for site in initial),
-        predictions=prediction.describe_failover(msgspec.structs.replace(inputs, voters=names)),
+        predictions=prediction.describe_failover(inputs),
         movable_lan_workloads=tuple(prediction.movable_lan_workloads(inputs)),
     )
 

@@ -6,7 +6,7 @@ be connected, and how many quorum members a lease needs. The rules mirror
 consistent.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -37,6 +37,8 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """Device name → device ID. Standby devices are ranked by a hash of their ID."""
     voters: Mapping[str, tuple[str, ...]] = {}
     """Site → names of its quorum members (voters), including those that this deploy adds."""
+    lost_voters: Mapping[str, Sequence[str]] = {}
+    """Site → those of its `voters` that are no longer its approved devices, by ID."""
     colocated: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
 
@@ -117,13 +119,12 @@ def _describe_workload(
     elif placed and workload.failover == "none":
         yield Prediction("no failover; if its device goes down, the replica waits for it to return")
     else:
-        is_replicated = bool(replicated_data.replicating_workload(inputs.deployment, workload))
+        owner = replicated_data.replicating_workload(inputs.deployment, workload)
         for simulator, slots in placed[:MAX_SITES_SHOWN]:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
             can_move, moves = _describe_moves(simulator, slots)
-            if is_replicated and can_move:
-                holder = simulator.site.running[slots[0]].node  # it chooses its standbys itself
-                moves = f"fails over to a device with a copy if {holder} goes down"
+            if owner and owner.replicate and can_move:
+                moves = _describe_copy(simulator.site, slots[0], owner.replicate.max_lag)
             on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
             yield Prediction(at + on_site.text, on_site.warning)
         if len(placed) > MAX_SITES_SHOWN:
@@ -140,6 +141,8 @@ def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
 def _on_site(site: SiteSnapshot, moves: str, workload: Workload, *, can_move: bool) -> Prediction:
     """Add the quorum or the split-brain risk to the description of a workload's moves."""
     if workload.failover == "strict":
+        if site.lost_voters:
+            return _describe_lost_voters(site, moves)
         return Prediction(_describe_strict(site, moves, can_move=can_move))
     if not can_move:
         return Prediction(moves)
@@ -173,6 +176,32 @@ def _describe_strict(site: SiteSnapshot, moves: str, *, can_move: bool) -> str:
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     quorum = f"{need} of {count} voters ({join_truncated(voters)})"
     return f"{moves}; never runs twice, and needs {quorum}{also if needs_half else ''}"
+
+
+def _describe_lost_voters(site: SiteSnapshot, moves: str) -> Prediction:
+    able = [each for each in site.voters if each not in site.lost_voters]
+    need = quorum_size(len(site.voters))
+    if len(able) < need:
+        moves = "does not run"
+    elif len(able) == need:
+        moves = f"stops and {NO_FAILOVER_MESSAGE} if {' or '.join(able)} goes down"
+    warning = (
+        f"a quorum needs {need} of {len(site.voters)} voters, but"
+        f" {join_truncated(site.lost_voters)} can no longer vote;"
+        f" see `edgectl site voters {site.name}`"
+    )
+    return Prediction(moves, warning)
+
+
+def _describe_copy(site: SiteSnapshot, slot: Slot, max_lag: float) -> str:
+    """Describe the failover of a replicated workload, whose device chooses its standbys itself."""
+    holder = site.running[slot].node
+    reported = (data for node in site.nodes if node.name == holder for data in node.data or ())
+    original = next((e for e in reported if e.role == "primary" and slot in e.slots), None)
+    if original and all(each.age is None or each.age > max_lag for each in original.copies):
+        advice = f"see `edgectl ps {deployment_of(slot)}`"
+        return f"{NO_FAILOVER_MESSAGE} until another device has a recent copy ({advice})"
+    return f"fails over to a device with a copy if {holder} goes down"
 
 
 def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> tuple[bool, str]:
@@ -220,6 +249,7 @@ def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
             running=held.get(site, {}),
             ids=inputs.ids,
             voters=inputs.voters.get(site, ()),
+            lost_voters=inputs.lost_voters.get(site, ()),
             colocated=inputs.colocated,
         )
         for site, members in sorted(nodes.items())

@@ -5,7 +5,7 @@ The code that ranks standby devices is shared with the devices. The other rules 
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -39,6 +39,7 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     running: Mapping[Slot, Held]
     ids: Mapping[NodeName, str]
     voters: tuple[str, ...]
+    lost_voters: Sequence[str] = ()
     colocated: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
 

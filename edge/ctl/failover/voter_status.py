@@ -76,12 +76,16 @@ def voter_names(
     ledger: Ledger, sites: Iterable[str], initial: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
     """Return site → names of its lease quorum members, including those about to be signed."""
-    known = {each.member.device: each.member.name for each in ledger.members.values()}
     by_site: dict[str, tuple[str, ...]] = {}
     for site in sorted(set(sites)):
         current = ledger.voters.get(site)
         devices = current.voters if current else initial.get(site, ())
         if devices:
+            known = {
+                each: ledger.members[each].member.name
+                for each in devices
+                if current is None or ledger.can_vote(each, site)
+            }
             by_site[site] = tuple(sorted(known.get(each, each) for each in devices))
     return by_site
 

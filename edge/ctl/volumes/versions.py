@@ -126,8 +126,8 @@ def standby_warning(
 
     ``promoted`` names the device's volumes that become current.
     """
-    stored = {e.volume for e in node.volumes or () if e.deployment == deployment} - {*promoted}
-    count = 1 + max((len(data_moves.diverged_versions(e, stored)) for e in unit), default=0)
+    stored = (each for each in node.volumes or () if each.volume not in promoted)
+    count = 1 + data_moves.count_diverged(stored, deployment, unit)
     if count < data_moves.MAX_DIVERGED_VOLUMES:
         return ""
     return (

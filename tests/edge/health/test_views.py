@@ -108,6 +108,12 @@ def floating(*states, detail=""):
     return state
 
 
+def revoked_voter(**workload):
+    deployment = builders.deployment(workloads=(builders.workload(**workload),))
+    documents = (deployment, builders.voters(N1, N2), builders.revocation(devices=(N2.id,)))
+    return hub(*map(signed, documents), replicas=(builders.status("web/web.1"),))
+
+
 STATES = {
     "healthy": (lambda: fleet({}), "", ""),
     "no broker": (without_broker, "error", "broker-unreachable"),
@@ -121,6 +127,8 @@ STATES = {
     "no match": (lambda: fleet(None, replicas=0, every="a=b"), "error", "workload-down"),
     "no secret": (lambda: fleet(None, replicas=0, secrets={"a": "/a"}), "error", "secret-unsealed"),
     "no voters": (lambda: fleet({}, failover="strict"), "error", ""),
+    "revoked voter": (lambda: revoked_voter(failover="strict"), "warning", "voter-lost"),
+    "unused revoked voter": (revoked_voter, "notice", ""),
     "lost logs": (lambda: fleet({"conditions": (LOST_LINES,)}), "warning", "log-forwarding-failed"),
     "job failed": (lambda: failed_runs(NIGHTLY, 1), "error", "job-failed"),
     "function failed once": (lambda: failed_runs(Run(http=8095), 1), "notice", ""),
@@ -230,6 +238,27 @@ def test_a_workload_that_keeps_waiting_turns_red_with_its_alert():
     state = down("waiting")
     assert dashboard(state)[0].badge == "busy"
     assert dashboard(state, lasting_alerts(state))[0].badge == "down"
+
+
+def test_the_headline_counts_a_waiting_replica_as_down_with_its_alert():
+    state = down("waiting")
+    extras = snapshot.DashboardExtras(alerts=lasting_alerts(state))
+    assert headline.fleet_headline(snapshot.take_snapshot(state, extras, NOW)).tab == "1 down"
+
+
+@pytest.mark.parametrize("has_alerts", [False, True])
+def test_a_standby_that_waits_for_its_lease_does_not_hide_the_outage(has_alerts):
+    state = fleet({}, failover="strict")
+    kill_n1(state, builders.status("web/web.1", term=2, state="waiting", healthy=False))
+    extras = snapshot.DashboardExtras(alerts=lasting_alerts(state) if has_alerts else ())
+    taken = snapshot.take_snapshot(state, extras, NOW)
+    assert headline.fleet_headline(taken).tab == "1 down"
+    assert [e.badge for e in attention.list_items(taken) if "n1" in e.devices] == ["down"]
+
+
+def test_a_dead_device_is_not_called_harmless_until_its_replica_is_healthy():
+    state = dead(builders.status("web/web.1", term=2, state="starting", healthy=False))
+    assert not any("No service is down" in each.text for each in dashboard(state))
 
 
 def test_the_problems_of_a_held_replica_name_the_hold():

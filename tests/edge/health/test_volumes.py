@@ -151,3 +151,26 @@ def test_the_deployment_page_shows_the_age_of_each_copy():
     section = router.render_page("/deployments/notes", "", taken, LATER).parts["copies"]
     assert 'href="/nodes/n2"' in section
     assert "41 s" in section
+
+
+def test_the_first_diverged_volume_warns_of_the_limit_for_standbys():
+    fleet = ReplicatingFleet(primary())
+    fleet.reported["n3"] = {"volumes": (DIVERGED,)}
+    fleet.settle()
+    assert "standby" in fleet.problems("data-left-behind")[0].text
+
+
+@pytest.mark.parametrize(("full", "delay"), [(["n2"], 120), (["n2", "n3"], 0)])
+def test_replication_that_diverged_volumes_block_alerts_at_once_and_is_listed_first(full, delay):
+    fleet = ReplicatingFleet(primary(copies=()))
+    second = VolumeStatus(deployment="notes", volume="data-diverged-2")
+    fleet.reported |= {name: {"volumes": (DIVERGED, second)} for name in full}
+    fleet.settle()
+    assert [each.delay for each in fleet.problems()] == [delay]
+    assert fleet.findings()[0] == ("replication", "problem")
+
+
+def test_a_replica_without_a_copy_points_to_the_other_versions():
+    fleet = ReplicatingFleet(primary(copies=()))
+    fleet.disconnect("n1")
+    assert "`edgectl volumes`" in str(api_rows(fleet.state, LATER).replicas)

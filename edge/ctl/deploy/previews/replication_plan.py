@@ -24,6 +24,7 @@ from edge.units import format_duration
 
 MAX_SITES_SHOWN = 3
 NOT_APPROVED = "not approved by an operator"
+TOO_MANY_DIVERGED = "too many diverged volumes"
 NOT_A_BACKUP = (
     "a copy is not a backup, because deletions and damage are copied too;"
     " see `edgectl volumes backup`"
@@ -83,7 +84,7 @@ def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -
         wait = max(settings.failover_after, workload.lease if workload.failover == "strict" else 0)
         recovery = format_duration(wait + max(map(impact.estimate_startup, unit)))
         yield (
-            f"{copied}; if its device is lost, it runs again after about {recovery} and loses up to"
+            f"{copied}; a failover takes about {recovery} and loses up to"
             f" about {every} of writes ({format_duration(settings.max_lag)} if the copy is behind)"
         )
     if workload.failover == "available":
@@ -121,6 +122,8 @@ def _shortage(
         problem = f"site {site} has a device for only {suitable} of {wanted} copies"
     reasons = format_reasons(by_reason)
     advice = "add a suitable device to the site"
+    if TOO_MANY_DIVERGED in by_reason:
+        advice = "compare them with `edgectl volumes`, and remove those that you do not need"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
         advice = f"run `edgectl node approve {' '.join(unapproved)}`"
         if any(each.secrets for each in data_moves.replicated_workloads(deployment, workload)):
@@ -139,6 +142,10 @@ def _unsuitable_reason(
     prepared = replace(node, ready=True, sealed=node.sealed | needed)
     if reason := placement.reason(colocation.ask(deployment, workload), prepared, Load()):
         return reason
+    names = {name for each in unit for name in volumes.named_volumes(each)}
+    diverged = data_moves.count_diverged(node.volumes or (), deployment.name, names)
+    if diverged >= data_moves.MAX_DIVERGED_VOLUMES:
+        return TOO_MANY_DIVERGED
     if node.name not in approved:
         return NOT_APPROVED
     return "" if needed <= node.sealed else "it does not get the secrets"

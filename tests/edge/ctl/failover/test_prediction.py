@@ -323,3 +323,15 @@ def test_work_grows_in_proportion_to_the_replicas(devices):
         return count_calls(lambda: prediction.describe_failover(inputs))
 
     assert calls(400) < 4.5 * calls(100)
+
+
+@pytest.mark.parametrize(
+    ("count", "expected"), [(1, "does not run"), (2, "cannot fail over"), (4, "fails over to")]
+)
+def test_a_lost_voter_counts_as_failed(count, expected):
+    names = ("n1", "n2", "n3", "n4")
+    inputs = failover_input(*names, voters=("d-1", *names[:count]), failover="strict")
+    inputs = msgspec.structs.replace(inputs, lost_voters={"home": ["d-1"]})
+    (line,) = prediction.describe_failover(inputs)
+    assert expected in line.text
+    assert "edgectl site voters home" in line.warning

@@ -9,8 +9,8 @@ from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover import prediction
 from edge.ctl.secrets import recipients
-from edge.model import Volume
-from edge.model.replication import DataStatus, Replicate
+from edge.model import Volume, VolumeStatus
+from edge.model.replication import CopyStatus, DataStatus, Replicate
 from edge.placement import NodeView
 from tests.support import builders
 from tests.support.stateful import Fleet, backup, database
@@ -137,3 +137,25 @@ def test_a_new_secret_of_the_unit_goes_to_the_device_that_has_the_copy():
     assert secret_holders((replicated(secrets=SECRETS, takers=1),), nodes) == ("n1", "n3")
     job = backup(secrets=SECRETS, takers=1)
     assert secret_holders((job, replicated()), nodes) == ("n1", "n3")
+
+
+@pytest.mark.parametrize(("count", "is_blocked"), [(1, False), (2, True)])
+def test_a_device_with_too_many_diverged_volumes_is_no_standby(count, is_blocked):
+    names = ("data-diverged-1", "data-diverged-2")[:count]
+    stored = tuple(VolumeStatus(deployment="notes", volume=name) for name in names)
+    result = preview(replicated(), nodes=(NODES[0], replace(NODES[1], volumes=stored)))
+    assert bool(result.warnings) == (not result.prospects) == is_blocked
+
+
+@pytest.mark.parametrize(
+    ("ages", "can_fail_over"), [([], False), ([None], False), ([1e6], False), ([1e6, 5.0], True)]
+)
+def test_failover_is_promised_only_with_a_recent_copy(ages, can_fail_over):
+    copies = tuple(CopyStatus(node="n2", age=age) for age in ages)
+    holder = device("n1", data=(DataStatus(slots=(DB,), role="primary", copies=copies),))
+    deployment = builders.deployment("notes", workloads=(replicated(),))
+    inputs = prediction.FailoverInput(
+        deployment=deployment, nodes=(holder, *NODES[1:]), places={DB: "n1"}
+    )
+    (line,) = prediction.describe_failover(inputs)
+    assert (prediction.NO_FAILOVER_MESSAGE not in line.text) == can_fail_over

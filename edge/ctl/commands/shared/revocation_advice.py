@@ -1,0 +1,36 @@
+"""Lists the secrets to rotate and the voters to replace after devices are revoked."""
+
+from edge.ctl.failover import voter_status
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
+from edge.ctl.output import terminal
+from edge.ctl.secrets import registry_logins
+from edge.registry import access, error_responses
+
+
+def fetch_advice_input(fleet: Fleet) -> None:
+    """Fetch the documents for `print_revocation_advice`; call this before the revocation."""
+    fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, "secret/", "voters/", warn=False)
+
+
+def print_revocation_advice(fleet: Fleet, devices: set[str]) -> None:
+    _print_rotation_advice(fleet, devices)
+    for site, document in sorted(fleet.ledger.voters.items()):
+        if not devices.isdisjoint(document.voters):
+            status = voter_status.site_voter_status(fleet.ledger, site)
+            quorum = voter_status.describe_quorum(status)
+            terminal.print_message(f"warning: site {site} has lost a voter; {quorum}")
+            for line in voter_status.replacement_advice(status):
+                terminal.print_message(line)
+
+
+def _print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
+    """Print which of the fetched secrets and registry logins revoked devices can still read."""
+    held = sorted(name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys())
+    subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
+    if secrets := [name for name in held if not access.is_login_secret_name(name)]:
+        terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
+    for registry in registry_logins.registries_in_secrets(fleet, held):
+        command = error_responses.login_command(registry)
+        advice = f"change the password at the registry, then {command}"
+        terminal.print_message(f"{subject} held the login for {registry}: {advice}")
