@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from edge.documents import Deployment, Plan, SiteMember
 from edge.model import Workload
-from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
+from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, workload_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
@@ -131,10 +131,20 @@ def _defining_revision(
         return newest
     running = _scheduled_revisions(ledger, name)
     if is_regrouped and {*running.values()} == {previous.version}:
-        return previous
+        return newest if _has_left_group(previous, newest, running) else previous
     if is_kept or running.get(slot) != previous.version or previous.together:
         return newest
     return previous
+
+
+def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
+    """Return whether a group's surviving members have all left those that ``newest`` removes.
+
+    They run at another site or without failover, so the rest of the group must not start them.
+    """
+    started = {each.name for each in previous.workloads if each.replicas or each.every}
+    surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
+    return bool(surviving) and surviving.isdisjoint(map(workload_of, scheduled))
 
 
 def _keeps_failover_mode(ledger: Ledger, slot: str, old: Deployment, new: Deployment) -> bool:

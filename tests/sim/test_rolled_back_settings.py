@@ -66,3 +66,14 @@ def test_replicated_workload_fails_over_with_its_data(world, rollout) -> None:
     taker = world.nodes[db_device(world.run_for(30))]
     assert rows <= set(taker.storage.volumes["shop", "data"].files.rows)
     assert not runner.check_safety(world)
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_removed_member_does_not_restart_the_group_that_has_left_it(world) -> None:
+    settings = {"together": True, "rollout": ROLLOUT | {"strategy": "blue-green"}}
+    assert deploy(world, {"cache": SERVICE, "db": SERVICE}, **settings) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE, "web": SERVICE}, **settings) == ExitCode.OK
+    assert run(world, "node drain n1") == ExitCode.OK
+    runs = world.run_for(15).container_runs
+    assert [each.node for each in runs if each.slot == "shop/db.1"] == ["n1", "n2"]
+    assert db_device(world) == "n2"
