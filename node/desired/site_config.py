@@ -120,21 +120,33 @@ def _defining_revision(
     """Return the newest revision, or its rollback target while only that describes a replica.
 
     A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
-    good after a rollback. It must keep its failover and its lease.
+    good after a rollback. It must keep its failover and its lease. The same applies if the newest
+    one turns failover on or off.
     """
     newest = ledger.deployments.get(name := deployment_of(slot))
     if newest is None or (previous := revisions.get((name, newest.fallback))) is None:
         return newest
     is_kept = any(slot_kinds.workload_has_replica(each, slot) for each in newest.workloads)
     is_regrouped = _group_members(previous) != _group_members(newest)
-    if is_kept and not is_regrouped:
+    is_changed = is_regrouped or _switches_failover(previous, newest)
+    if is_kept and not is_changed:
         return newest
     running = _scheduled_revisions(ledger, name)
-    if is_regrouped and {*running.values()} == {previous.version}:
+    if is_changed and {*running.values()} == {previous.version}:
         return newest if _has_left_group(previous, newest, running) else previous
     if is_kept or running.get(slot) != previous.version or previous.together:
         return newest
     return previous
+
+
+def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
+    """Return whether a workload has ``failover = "none"`` in only one of two revisions."""
+    old = previous.workloads_by_name
+    return any(
+        (each.failover == "none") != (old[each.name].failover == "none")
+        for each in newest.workloads
+        if each.name in old
+    )
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:

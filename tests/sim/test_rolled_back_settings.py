@@ -77,3 +77,16 @@ def test_removed_member_does_not_restart_the_group_that_has_left_it(world) -> No
     runs = world.run_for(15).container_runs
     assert [each.node for each in runs if each.slot == "shop/db.1"] == ["n1", "n2"]
     assert db_device(world) == "n2"
+
+
+def test_replica_fails_over_after_the_rollback_of_a_revision_without_failover(world) -> None:
+    owner = fail_update(world, SERVICE, SERVICE | {"failover": "none"}, rollout=ROLLOUT)
+    world.nodes[owner].cut_power()
+    assert db_device(world.run_for(15)) != owner
+
+
+def test_replica_stays_after_the_rollback_of_a_revision_with_failover(world) -> None:
+    pinned = VOLUME | {"replicate": {"every": "10s"}, "failover": "none"}
+    owner = fail_update(world, pinned, REPLICATED, rollout=ROLLOUT)
+    world.nodes[owner].cut_power()
+    assert {e.node for e in world.run_for(30).container_runs if e.slot == "shop/db.1"} == {owner}
