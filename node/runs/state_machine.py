@@ -156,6 +156,7 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
         return JobTransition(record=record)
     machine = _StateMachine(record=record, job=job, now=now)
     machine.merge_previous_owner()
+    machine.restore_finished_revision()
     machine.merge_voter_note()
     machine.adopt()
     if (run := machine.record.unfinished_run) is not None:
@@ -277,6 +278,15 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="done", reason=""))
         elif is_covered_by(run, self.job.other_runs.failed, self.now.wall):
             self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
+
+    def restore_finished_revision(self) -> None:
+        """After a rollback, record the older revision's success in place of the newer one's."""
+        job = self.job
+        if not job.runs_once_per_revision or self.record.ended <= job.version:
+            return
+        run = self.record.find_run(revision_run_name(job.name, job.version))
+        if job.ended == job.version or (run is not None and run.state == "done"):
+            self.record = replace(self.record, ended=job.version)
 
     def merge_voter_note(self) -> None:
         """Add to the history an attempt that another device recorded with the lease quorum."""

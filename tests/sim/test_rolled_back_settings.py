@@ -6,7 +6,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later, world
 
 __all__ = ["world"]
 pytestmark = pytest.mark.long
@@ -90,3 +90,20 @@ def test_replica_stays_after_the_rollback_of_a_revision_with_failover(world) -> 
     owner = fail_update(world, pinned, REPLICATED, rollout=ROLLOUT)
     world.nodes[owner].cut_power()
     assert {e.node for e in world.run_for(30).container_runs if e.slot == "shop/db.1"} == {owner}
+
+
+@pytest.mark.parametrize("failover", ["none", "available"])
+@pytest.mark.parametrize("is_drained_first", [True, False])
+def test_finished_job_is_not_repeated_after_a_drain(world, failover, is_drained_first) -> None:
+    job = {"seed": {"image": SERVICE["image"], "run": {}, "failover": failover}}
+    assert deploy(world, job) == ExitCode.OK
+    drain = f"node drain {world.container_runs[0].node} --wait --timeout 60s"
+    if is_drained_first:
+        assert run(world, drain) == ExitCode.OK
+    run_later(world, "rollout abort shop", 30.0)
+    job["seed"] |= {"env": {"BUILD": "2"}}
+    slow = {"strategy": "all-at-once", "healthy_for": "50s"}
+    assert deploy(world, job | {"db": SERVICE}, rollout=slow) != ExitCode.OK
+    assert run(world, drain) == ExitCode.OK
+    runs = [each for each in world.run_for(15).container_runs if each.attempt]
+    assert [(each.version, each.exit_code) for each in runs] == [(1, 0), (2, 0)]
