@@ -52,7 +52,7 @@ class RegressionMonitor:
         # So it does after a single crash, if the replica then leaves the device.
         if len(bad) == 1 and facts.workload(bad[0]).env[FAULT_VARIABLE] == "crash":
             return None
-        has_failed = any(e.is_running or e.was_stopped or e.exit_code is not None for e in bad)
+        has_failed = any(map(self._may_have_failed, bad))
         rollout = newest.rollout
         is_blue_green = rollout is not None and rollout.strategy == "blue-green"
         if has_failed and is_blue_green and rollout.on_failure == "pause":
@@ -67,6 +67,15 @@ class RegressionMonitor:
             for e in recent
         )
         return revision if is_settled else None
+
+    def _may_have_failed(self, run: ContainerRun) -> bool:
+        """Return False if a bad container ended before it could exit or become unhealthy."""
+        workload = self._facts.workload(run)
+        health = workload.health
+        is_unhealthy = workload.env[FAULT_VARIABLE] == "unhealthy"
+        if is_unhealthy and health and run.was_stopped and run.ended_at:
+            return run.ended_at - run.began_at >= (health.fail_after - 1) * health.every
+        return run.is_running or run.was_stopped or run.exit_code is not None
 
     def _has_finished_jobs(self, revision: Deployment, at: float) -> bool:
         """Return whether no job can still fail the rollout."""
