@@ -184,7 +184,7 @@ class Election(Struct, kw_only=True):
             start = max(start, answered_at + FAST_PROBE_INTERVAL) + rank * TAKEOVER_DELAY_PER_RANK
             series = AFTER_LOST_HOLDER if self._had_holder else WITHOUT_KNOWN_HOLDER
             self._try_to_take(series, start, now)
-        elif all(_is_on_lan(inputs.view.peers[each]) for each in holders):
+        elif not any(_is_alive_elsewhere(inputs.view.peers[each]) for each in holders):
             start = max(answered_at, self._candidate_since) + (rank + 1) * HOLDER_CHECK_INTERVAL
             self._try_to_take(AGAINST_LIVE_HOLDER, start, now)
         else:
@@ -293,3 +293,8 @@ class Election(Struct, kw_only=True):
 def _is_on_lan(peer: Peer) -> bool:
     """Return whether ARP should reach a neighbour. If not, only its gossip counts."""
     return peer.path == "direct" and not peer.is_indirect
+
+
+def _is_alive_elsewhere(peer: Peer) -> bool:
+    """A suspect does not count, because after a pause it can take long to be declared dead."""
+    return peer.state == "alive" and not _is_on_lan(peer)

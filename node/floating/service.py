@@ -57,6 +57,8 @@ class FloatingAddressService(OptionalService):
         self._claim = GossipPublisher(failover.mesh, {claims.GOSSIP_KEY: b"the previous daemon's"})
         self._client_entries = GossipPublisher(failover.mesh)
         self._clients = clients.ClientList()
+        self._view_with_holder = failover.mesh.view
+        """A revoked holder leaves the current view, together with its list of clients."""
         self._list_due_at = 0.0
         """By the event loop's clock. Resets must not postpone the next listing."""
         self._reset_due = asyncio.Event()
@@ -78,6 +80,8 @@ class FloatingAddressService(OptionalService):
         if self._address:
             delay = min(self._step(now), STEP_INTERVAL_MAX)
             self._timer = asyncio.get_running_loop().call_later(max(0.0, delay), self.wake)
+        if self._election.is_held_by_neighbour:
+            self._view_with_holder = self._failover.mesh.view
         claim = self._election.claim
         self._claim.publish({claims.GOSSIP_KEY: msgspec.msgpack.encode(claim) if claim else b""})
         self._report(self._election.status)
@@ -217,8 +221,9 @@ class FloatingAddressService(OptionalService):
             self._served_address = address
             await self._network.end_address_flows(address, was_holder=False)
         if is_reset_due:
-            view = self._failover.mesh.view
-            await self._network.reset_clients(clients.read_connections(view, address))
+            views = (self._view_with_holder, self._failover.mesh.view)
+            listed = {each for view in views for each in clients.read_connections(view, address)}
+            await self._network.reset_clients(list(listed))
         else:
             connections = await self._network.list_clients(address)
             self._client_entries.publish(self._clients.update(connections))

@@ -210,7 +210,13 @@ def test_address_returns_after_a_power_cut_without_the_hub(site):
 
 def test_revoked_holder_gives_the_address_up(site):
     revoked = site.holder()
-    site.lab.edgectl("node", "revoke", revoked, "--yes")
-    wait(lambda: site.holders() not in ([], [revoked]), "a successor", within=90)
+    if site.lab.containers(revoked, "echo"):  # it would close the connection when it stops
+        site.lab.edgectl("move", "echo", f"--to={min(set(NODES) - {revoked})}")
+    with site.connect() as connection:
+        time.sleep(LISTED_AFTER)
+        site.lab.edgectl("node", "revoke", revoked, "--yes")
+        wait(lambda: site.holders() not in ([], [revoked]), "a successor", within=90)
+        with pytest.raises(ConnectionResetError):
+            connection.recv(1)
     assert site.holder() != revoked
     site.connect().close()

@@ -13,7 +13,7 @@ from edge.sim.scenario.generators import fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from node.reboot.coordinator import Coordinator
-from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site
+from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site, replay
 
 
 def new_site(count=3):
@@ -109,6 +109,13 @@ def test_address_stays_through_packet_loss():
     site, holder = serving_site()
     site.simulation.network.link_quality = LinkQuality(loss=0.3)
     assert site.watch(40) == [{holder.name}]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [930840, 930976])
+def test_address_is_taken_from_a_holder_that_remains_a_suspect_after_a_pause(seed):
+    problems, _ = replay(seed)
+    assert not problems
 
 
 def test_address_of_another_machine_is_taken_only_after_it_has_left():
