@@ -408,7 +408,7 @@ def _fenced_slots(
         is_strict = any(spec and spec[1].failover == "strict" for spec in specs)
         if owner is None or owner.node == node or not is_strict:
             continue
-        if why := fencing.fencing_wait_reason(fences, slot, owner.node, node):
+        if why := fencing.fencing_wait_reason(fences, slot, owner.node, node, term=owner.term):
             waiting[slot] = (node, why)
     return waiting
 

@@ -10,6 +10,10 @@ prevent copies at two sites. So a moving ``strict`` replica stays unassigned unt
 
 The hub does not wait for a revoked device: the operator vouches that it runs nothing. The voters
 ignore it, which stops its replica within one lease.
+
+Nor does a move within a site wait for an unreachable device that has lost the replica in a
+failover. Its last report is out of date, and it cannot run the replica without the site's lease.
+A lease at one site excludes nothing at another, so a move between sites does wait for it.
 """
 
 from collections.abc import Mapping
@@ -33,16 +37,28 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     """The quorum members of each site, which grant the leases for at-most-once replicas."""
 
 
-def fencing_wait_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
-    """Return why an at-most-once replica may not move to another device yet, or "" if it may."""
+def fencing_wait_reason(
+    inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName, *, term: int
+) -> str:
+    """Return why an at-most-once replica may not move to another device yet, or "" if it may.
+
+    ``term`` is the replica's takeover counter on the device ``before``.
+    """
     statuses = inputs.statuses
     holder = statuses.get(before)
     successor = statuses.get(after)
     if holder is not None and not _has_released(inputs, slot, holder):
         return f"waits until {before} confirms that the replica stopped"
     for status in statuses.values():
-        if status.name != after and not status.is_revoked and _has_copy(slot, status):
-            return f"waits until {status.name} stops its copy of the replica"
+        if status.name == after or status.is_revoked or not _has_copy(slot, status):
+            continue
+        reason = f"waits until {status.name} stops its copy of the replica"
+        if not _is_unreachable(status, successor):
+            return reason
+        is_same_site = holder and successor and holder.site == successor.site == status.site
+        is_superseded = all(each.term < term for each in status.replicas if each.slot == slot)
+        if not (is_same_site and is_superseded):
+            return f"{reason}; bring it back, or revoke it if it has failed for good"
     if holder is None or successor is None or holder.site == successor.site:
         return ""
     return _voters_problem(inputs, slot, holder.site)
@@ -60,6 +76,13 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> boo
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
     """Return whether a device reports a replica in any state other than waiting."""
     return any(each.slot == slot and each.state != "waiting" for each in status.replicas)
+
+
+def _is_unreachable(status: DeviceStatus, observer: DeviceStatus | None) -> bool:
+    """Return whether the hub has lost a device, or ``observer`` has, which notices it sooner."""
+    suspects = observer.latest.suspects if observer and observer.latest else ()
+    lost = {each.device for each in suspects if each.state != "suspect"}
+    return not status.is_reporting or status.device in lost
 
 
 def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:

@@ -110,6 +110,41 @@ def test_failover_to_the_target_is_not_a_move_with_data(world, settings) -> None
     assert run(world, "move shop/db.1 --to n1 --timeout 60s") == ExitCode.ROLLOUT_FAILED
 
 
+@pytest.mark.parametrize("command", ["node drain {source} --wait", "move shop/db.1 --to {target}"])
+@pytest.mark.parametrize(("has_data", "is_split"), [(False, False), (True, False), (True, True)])
+def test_strict_replica_moves_after_a_failover_while_its_first_device_is_down(
+    world, command, has_data, is_split
+) -> None:
+    def running() -> list[str]:
+        return [each.node for each in world.container_runs if each.is_running]
+
+    db = SERVICE | {"failover": "strict"}
+    if has_data:
+        db |= {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "5s"}}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    (first,) = running()
+    others = sorted(world.nodes.keys() - {first})
+    links = network.links_between_groups([first], [*others, network.BROKER])
+    world.run_for(20)
+    if is_split:
+        world.network.cut_links(links)
+    else:
+        world.nodes[first].cut_power()
+    world.run_for(20)
+    (source,) = running()
+    (target,) = world.nodes.keys() - {first, source}
+    line = command.format(source=source, target=target)
+    assert run(world, f"{line} --timeout 60s") == ExitCode.OK
+    world.run_for(3)
+    assert running() == [target]
+    if is_split:
+        world.network.restore_links(links)
+    else:
+        world.nodes[first].boot()
+    assert not runner.check_safety(world.run_for(30))
+    assert running() == [target]
+
+
 def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) -> None:
     volume = {"volumes": ["data:/data"]}
     job = {"image": SERVICE["image"], "run": {}, "replicate": {"every": "10s"}} | volume

@@ -54,7 +54,7 @@ def fencing_input(
 
 def wait_reason(known: fencing.FencingInput) -> str:
     """Return why the slot may not move from n1 to n4 yet."""
-    return fencing.fencing_wait_reason(known, SLOT, BEFORE, AFTER)
+    return fencing.fencing_wait_reason(known, SLOT, BEFORE, AFTER, term=2)
 
 
 def test_waits_until_the_owner_confirms_the_removal() -> None:
@@ -78,13 +78,32 @@ def test_waiting_replicas_and_the_target_device_do_not_block() -> None:
     assert not wait_reason(fencing_input(reporting(N4, replicas=(a.status(SLOT),))))
 
 
+@pytest.mark.parametrize(
+    ("term", "site", "target_site", "is_free"),
+    [
+        (1, "home", "home", True),
+        (2, "home", "home", False),
+        (3, "home", "home", False),
+        (1, "home", "far", False),
+        (1, "far", "home", False),
+    ],
+)
+def test_offline_copy_blocks_unless_it_is_superseded_and_needs_the_same_lease(
+    term: int, site: str, target_site: str, *, is_free: bool
+) -> None:
+    former = reporting(N2, replicas=(a.status(SLOT, term=term),))
+    offline = replace(former, is_reporting=False, site=site)
+    reason = wait_reason(fencing_input(offline, replace(FLEET[AFTER], site=target_site)))
+    assert reason == "" if is_free else "revoke" in reason
+
+
 def test_does_not_wait_for_a_revoked_device() -> None:
     gone = replace(reporting(N1, replicas=(a.status(SLOT),)), is_revoked=True)
     assert not wait_reason(fencing_input(gone, last=HAS))
 
 
 def test_does_not_wait_for_an_unknown_owner() -> None:
-    assert not fencing.fencing_wait_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
+    assert not fencing.fencing_wait_reason(fencing_input(), SLOT, NodeName("n9"), AFTER, term=2)
 
 
 @pytest.mark.parametrize(
