@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
+from edge.control_labels import MISSED_DRAIN_LABEL
 from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
@@ -23,6 +24,10 @@ class DrainedReplicas(Struct):
     _before_drain: dict[str, bytes] = {}
     _first_terms: dict[str, int] = {}
     """The term in which each local replica came here, before it won any conflict."""
+    _missed_drain: str | None = None
+
+    def __post_init__(self) -> None:
+        self._missed_drain = self.agent.device_status().labels.get(MISSED_DRAIN_LABEL)
 
     def announce(self, owned: Mapping[Slot, int]) -> None:
         if self.agent.device_status().scheduling == "drained":
@@ -35,6 +40,10 @@ class DrainedReplicas(Struct):
         places = self.agent.assigned.values()
         self._first_terms = {e.slot: self._first_terms.get(e.slot, e.term) for e in places}
         status = self.agent.device_status()
+        missed_drain = status.labels.get(MISSED_DRAIN_LABEL, self._missed_drain)
+        if missed_drain != self._missed_drain:
+            self._missed_drain = missed_drain
+            self._first_terms = dict.fromkeys(self._first_terms, 0)
         for slot in self._first_terms.keys() - status.planned.keys():
             key = self._key(slot)
             if status.scheduling == "drained" and key in self._before_drain:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.control_labels import MISSED_DRAIN_LABEL
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
@@ -330,6 +331,23 @@ def test_uncordon_during_a_move_to_another_site_leaves_one_replica(world) -> Non
     assert run(world.run(20), "node drain n1") == ExitCode.OK
     assert run(world.run_for(1), "node uncordon n1") == ExitCode.OK
     assert sum(each.is_running for each in world.run_for(30).container_runs) == 1
+
+
+def test_device_that_missed_a_whole_drain_removes_the_moved_replica(world) -> None:
+    assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
+    owner = world.container_runs[0].node
+    world.nodes[owner].cut_power()
+    assert run(world.run_for(5), f"node drain {owner}") == ExitCode.OK
+    assert run(world.run_for(5), f"node uncordon {owner}") == ExitCode.OK
+    world.nodes[owner].boot()
+    (running,) = (each for each in world.run_for(20).container_runs if each.is_running)
+    assert running.node != owner
+
+
+def test_drain_of_an_online_device_leaves_no_label(world) -> None:
+    assert run(world, "node drain n1 --wait") == ExitCode.OK
+    assert run(world.run_for(3), "node uncordon n1") == ExitCode.OK
+    assert not any(MISSED_DRAIN_LABEL in e.labels for e in world.hub.state.ledger.nodes.values())
 
 
 def test_new_volume_is_created_although_replicas_without_volumes_have_moved(world) -> None:

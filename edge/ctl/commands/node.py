@@ -256,7 +256,8 @@ def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling
         if _is_unchanged(device, document):
             terminal.print_message(f"{device.name} is {scheduling} already")
         else:
-            documents.append(document)
+            rows = fleet.snapshot.nodes()
+            documents.append(approval.with_missed_drain(document, device.node, rows))
     _submit(fleet, documents, lambda _: scheduling)
 
 

@@ -17,6 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge import control_labels
+from edge.api.nodes import NodeRow
 from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.errors import ConfigError
@@ -143,7 +144,23 @@ def with_scheduling_state(
     labels = control_labels.with_drain_labels(
         node.labels, leave_data=leave_data, move_data=move_data
     )
+    if scheduling == "drained":
+        labels.pop(control_labels.MISSED_DRAIN_LABEL, None)
     return replace(node, scheduling=scheduling, labels=labels)
+
+
+def with_missed_drain(node: Node, old: Node | None, rows: Iterable[NodeRow]) -> Node:
+    """Record the drain that new settings end, unless the device is online and has received it.
+
+    The device would otherwise refuse to remove the replicas that the drain has moved.
+    """
+    if old is None or old.scheduling != "drained":
+        return node
+    own = (row for row in rows if row.id == old.device and row.reporting)
+    if any(row.held.get(old.stream) == old.version for row in own):
+        return node
+    label = {control_labels.MISSED_DRAIN_LABEL: str(old.version)}
+    return replace(node, labels=node.labels | label)
 
 
 def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
