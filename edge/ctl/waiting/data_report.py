@@ -33,9 +33,9 @@ MANUAL_ADVICE = (
 def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> Iterator[str]:
     """Yield nothing for a deployment without volumes. No error here hides that of the update."""
     try:
-        nodes = fleet.hub.nodes()
+        nodes = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     except EdgeError:
-        nodes = ()
+        nodes = []
     if not failed_update.has_data(deployment, nodes):
         return
     yield (

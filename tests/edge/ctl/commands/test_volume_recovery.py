@@ -106,6 +106,16 @@ def test_a_failed_update_waits_for_its_restore_point(site):
     assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)
 
 
+@pytest.mark.parametrize("data", [[], [data_status(role="copy", volumes=("data",))]])
+def test_a_failed_update_finds_its_restore_point_despite_a_revoked_device(site, data):
+    command = f"edgectl volumes promote shop/data@n2 --from {first_id(site)}"
+    site.report("n3", data=data)
+    assert not site.hub.submit(builders.revocation(devices=(scripted_site.DEVICES["n3"].id,)))
+    update(site, env={"RELEASE": "2"})
+    report_primary(site, {"marked_revision": 2, "marked_lag": 0}, state="failed", healthy=False)
+    assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)
+
+
 def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypatch):
     update(site, env={"RELEASE": "2"})
     report_primary(site, state="failed", healthy=False)
