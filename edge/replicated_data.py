@@ -100,18 +100,17 @@ def find_replicated_units(
                 )
 
 
-def find_lagging_units(
+def find_expected_units(
     deployments: Mapping[str, Deployment],
     devices: Sequence[DeviceData],
     replicas: Iterable[ReplicaRow],
     previous: Mapping[str, Deployment],
 ) -> Iterator[ReplicatedUnit]:
-    """Yield the units that are behind, and running replicas that their device does not copy."""
+    """Yield the reported units, and running replicas that their device does not copy."""
     assigned = sorted((e for e in replicas if e.wanted and e.node), key=lambda row: row.term)
     newest = {Slot(row.slot): row for row in assigned}  # a handover has two rows
     places = {slot: NodeName(row.node) for slot, row in newest.items()}
-    units = find_replicated_units(deployments, devices, places, previous)
-    yield from (each for each in units if each.is_behind)
+    yield from find_replicated_units(deployments, devices, places, previous)
     by_name = {device.name: device for device in devices}
     for slot, row in sorted(newest.items()):
         old = previous.get(row.deployment)

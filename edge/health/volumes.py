@@ -94,10 +94,12 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
     if not replicated_data.uses_replication((*rows.effective.values(), *rows.previous.values())):
         return
     devices = _device_data(rows, rows.devices.values())
-    for unit in replicated_data.find_lagging_units(
+    for unit in replicated_data.find_expected_units(
         rows.effective, devices, rows.replicas, rows.previous
     ):
         kind = _classify_lag(rows, unit)
+        if kind is None:
+            continue
         yield Problem(
             kind,
             deployment_subject(unit.slot, unit.device.site),
@@ -108,7 +110,10 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
         )
 
 
-def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind:
+def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind | None:
+    """Return None within ``max_lag``, unless there is no copy and no neighbour accepts one."""
+    if not unit.is_behind and any(copy.age is not None for copy in unit.copies):
+        return None
     name = deployment_of(unit.slot)
     deployment = rows.effective.get(name)
     names = replicated.replicated_volumes(deployment, unit.slot) if deployment else ()
@@ -116,6 +121,8 @@ def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind:
     neighbours = [each for each in site if each.reporting and each.name != unit.device.name]
     if neighbours and all(_is_at_standby_limit(each, name, names) for each in neighbours):
         return Kind.REPLICATION_BLOCKED
+    if not unit.is_behind:
+        return None
     return Kind.FIRST_SYNC if unit.is_syncing_first_copy else Kind.REPLICATION_LAG
 
 

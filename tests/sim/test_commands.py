@@ -146,6 +146,20 @@ def test_strict_replica_moves_after_a_failover_while_its_first_device_is_down(
     assert running() == [target]
 
 
+def test_replication_is_reported_as_soon_as_failovers_have_blocked_every_standby(world) -> None:
+    replicate = {"every": "10s", "failover_after": "5s", "max_lag": "1h"}
+    db = SERVICE | {"failover": "strict", "volumes": ["data:/data"], "replicate": replicate}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    world.run_for(20)
+    for _ in range(5):
+        (owner,) = (world.nodes[each.node] for each in world.container_runs if each.is_running)
+        owner.cut_power()
+        world.run_for(20)
+        owner.boot()
+        world.run_for(20)
+    assert Kind.REPLICATION_BLOCKED in {each.kind for each in diagnosis.current_problems()}
+
+
 def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) -> None:
     volume = {"volumes": ["data:/data"]}
     job = {"image": SERVICE["image"], "run": {}, "replicate": {"every": "10s"}} | volume

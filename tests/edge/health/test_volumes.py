@@ -170,6 +170,19 @@ def test_replication_that_diverged_volumes_block_alerts_at_once_and_is_listed_fi
     assert fleet.findings()[0] == ("replication", "problem")
 
 
+@pytest.mark.parametrize(
+    ("full", "age", "delays"),
+    [(["n2", "n3"], None, [0]), (["n2"], None, []), (["n2", "n3"], 5.0, [])],
+)
+def test_a_blocked_first_copy_is_reported_before_max_lag(full, age, delays):
+    fleet = ReplicatingFleet(primary(age, is_behind=False))
+    second = VolumeStatus(deployment="notes", volume="data-diverged-2")
+    fleet.reported |= {name: {"volumes": (DIVERGED, second)} for name in full}
+    fleet.settle()
+    assert [each.delay for each in fleet.problems()] == delays
+    assert fleet.findings().count(("replication", "problem")) == len(delays)
+
+
 def test_a_replica_without_a_copy_points_to_the_other_versions():
     fleet = ReplicatingFleet(primary(copies=()))
     fleet.disconnect("n1")
