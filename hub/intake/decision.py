@@ -122,6 +122,7 @@ def compute_scheduling_decision(
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
     failover_input = _site_plan_input(state, snapshot.statuses, targets, plan, upgrade.rebooting)
+    failover_input = replace(failover_input, reverted=manager.reverted_replicas(states))
     if exported:  # a bundle cannot wait for the rate limit on failover plans
         failover_input = replace(failover_input, signed_at={})
     rotation_input = RotationInput(

@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge import documents, envelope
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
@@ -56,6 +57,8 @@ class FailoverPlanInput(Struct, frozen=True, kw_only=True):
     targets: DeploymentsToSchedule
     assignments: Mapping[str, Assignment]
     """The list of replicas that each device must run, by device ID."""
+    reverted: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision that its device has gone back to, whatever is assigned."""
     rebooting: frozenset[str] = frozenset()
     """The names of the devices that reboot for an upgrade, now or next."""
     term: int = 1
@@ -208,7 +211,10 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
             if best is None or (place.term, name) > best[:2]:
                 holders[place.slot] = (place.term, name, place)
     sites: dict[str, list[_Movable]] = {}
-    for slot, (_, name, place) in sorted(holders.items()):
+    for slot, (_, name, assigned) in sorted(holders.items()):
+        place = assigned
+        if slot in inputs.reverted:
+            place = replace(assigned, version=inputs.reverted[slot])
         spec = _spec_for(inputs, place)
         if spec is None:
             continue

@@ -174,6 +174,12 @@ def advance_all_rollouts(
     return states
 
 
+def reverted_replicas(states: Mapping[str, RolloutState]) -> dict[str, int]:
+    """Return the revision of each replica that its device has rolled back after a failure."""
+    units = (unit for state in states.values() for unit in state.scope.units)
+    return {e.slot: e.running for e in units if e.bad and 0 < e.running < e.assigned}
+
+
 def to_rollout_records(states: RolloutStates) -> dict[str, RolloutRecord]:
     """Return the progress records to store in the database for these rollouts."""
     return {

@@ -94,7 +94,7 @@ def movable_replicas(
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
             continue
-        deployment = _defining_revision(ledger, slot, revisions or {})
+        deployment = _defining_revision(ledger, slot, revisions or {}, running or {})
         if deployment is None:
             continue
         in_use = (revisions or {}).get((deployment.name, (running or {}).get(slot, 0)))
@@ -115,13 +115,13 @@ def movable_replicas(
 
 
 def _defining_revision(
-    ledger: Ledger, slot: str, revisions: DeploymentsByRevision
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
 ) -> Deployment | None:
     """Return the newest revision, or its rollback target while only that describes a replica.
 
     A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
     good after a rollback. It must keep its failover and its lease. The same applies if the newest
-    one turns failover on or off.
+    one changes the failover mode.
     """
     newest = ledger.deployments.get(name := deployment_of(slot))
     if newest is None or (previous := revisions.get((name, newest.fallback))) is None:
@@ -131,22 +131,18 @@ def _defining_revision(
     is_changed = is_regrouped or _switches_failover(previous, newest)
     if is_kept and not is_changed:
         return newest
-    running = _scheduled_revisions(ledger, name)
+    running = _scheduled_revisions(ledger, name, in_use)
     if is_changed and {*running.values()} == {previous.version}:
         return newest if _has_left_group(previous, newest, running) else previous
-    if is_kept or running.get(slot) != previous.version or previous.together:
+    if running.get(slot) != previous.version or previous.together or (is_kept and is_regrouped):
         return newest
     return previous
 
 
 def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
-    """Return whether a workload has ``failover = "none"`` in only one of two revisions."""
+    """Return whether a workload has different failover modes in two revisions."""
     old = previous.workloads_by_name
-    return any(
-        (each.failover == "none") != (old[each.name].failover == "none")
-        for each in newest.workloads
-        if each.name in old
-    )
+    return any(e.failover != old[e.name].failover for e in newest.workloads if e.name in old)
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
@@ -180,10 +176,16 @@ def _group_members(deployment: Deployment) -> set[str]:
     return {each.name for each in deployment.workloads if deployment.together}
 
 
-def _scheduled_revisions(ledger: Ledger, deployment: str) -> dict[str, int]:
+def _scheduled_revisions(
+    ledger: Ledger, deployment: str, in_use: Mapping[str, int]
+) -> dict[str, int]:
     """Return the revision of each replica that the hub has placed at the site or on this device."""
     versions = {each.slot: each.version for each in ledger.plan_slots}
-    versions |= {each.slot: each.version for each in ledger.assigned_replicas}
+    for place in ledger.assigned_replicas:
+        # A paused rollout still assigns a revision that the device has rolled back.
+        is_reverted = versions.get(place.slot) == in_use.get(place.slot, 0) < place.version
+        if not is_reverted:
+            versions[place.slot] = place.version
     return {slot: each for slot, each in versions.items() if deployment_of(slot) == deployment}
 
 

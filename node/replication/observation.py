@@ -60,7 +60,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         refusals = {e: admission.receiver_refusal(ledger, spec, e) for e in view.peers}
         allowed = (device for device, why in refusals.items() if not why)
         reachable = frozenset(e for e, peer in view.peers.items() if _is_reachable(peer, self.now))
-        anchor = spec.workloads.get(spec.anchors[0])
+        anchor = self.failover.movable.get(Slot(spec.anchors[0]))
         owner, term = self._owner(spec)
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
         peers = [self._peer_data(each, reachable) for each in announced]
@@ -71,7 +71,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             record=record,
             settings=spec.settings,
             exists=bool(spec.workloads),
-            failover=anchor.failover if anchor else "none",
+            failover=anchor.workload.failover if anchor else "none",
             owner=owner,
             local=self._local(spec),
             owner_term=term,

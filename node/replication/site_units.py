@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.names import Slot, deployment_of, workload_of
@@ -58,14 +59,40 @@ def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
     agent = site.agent
     newest = agent.ledger.deployments
     running: dict[str, Deployment] = {}
-    for slot, version in sorted(_running_revisions(site).items(), key=lambda each: each[1]):
+    versions = _running_revisions(site)
+    for slot, version in sorted(versions.items(), key=lambda each: each[1]):
         name = deployment_of(slot)
         workload = workload_of(slot)
         revision = agent.revisions.get((name, version))
         if revision and any(e.replicate and e.name == workload for e in revision.workloads):
             running[name] = revision
     older = {k: v for k, v in running.items() if k in newest and v.version < newest[k].version}
-    return {**newest, **{k: v for k, v in older.items() if not units.groups_alike(v, newest[k])}}
+    result = dict(newest)
+    for name in running.keys() & newest.keys():
+        if name in older and not units.groups_alike(older[name], newest[name]):
+            result[name] = older[name]
+        elif previous := agent.revisions.get((name, newest[name].fallback)):
+            result[name] = _with_running_settings(newest[name], previous, versions)
+    return result
+
+
+def _with_running_settings(
+    newest: Deployment, previous: Deployment, versions: Mapping[str, int]
+) -> Deployment:
+    """Return ``newest`` with the replication settings of the workloads that run ``previous``."""
+    waiting = {
+        workload_of(slot)
+        for slot, version in versions.items()
+        if (deployment_of(slot), version) == (previous.name, previous.version)
+    }
+    settings = {e.name: e.replicate for e in previous.workloads if e.name in waiting}
+    workloads = tuple(
+        replace(each, replicate=old)
+        if each.replicate and (old := settings.get(each.name))
+        else each
+        for each in newest.workloads
+    )
+    return newest if workloads == newest.workloads else replace(newest, workloads=workloads)
 
 
 def _outgoing_units(

@@ -103,11 +103,13 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     The hub's assignment omits such a replica until the hub learns of the takeover. The site's
     failover plan then has a lower term, or already names this device. Until the device
     ``is_updated`` to the newest revision, a workload that only the rollback target has counts too.
+    So does one that fails over only in the rollback target.
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)
     workload = workload_of_replica(place, newest)
-    if newest and not (workload or is_updated) and place.version == newest.fallback:
+    is_dropped = workload.failover == "none" if workload else not is_updated
+    if newest and is_dropped and place.version == newest.fallback:
         workload = limits.workload(place)
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
         return False

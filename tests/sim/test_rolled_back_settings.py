@@ -1,5 +1,7 @@
 """A replica keeps the failover settings of the revision that it runs, whatever a newer one says."""
 
+from itertools import permutations
+
 import pytest
 
 from edge.ctl.output.exits import ExitCode
@@ -107,3 +109,45 @@ def test_finished_job_is_not_repeated_after_a_drain(world, failover, is_drained_
     assert run(world, drain) == ExitCode.OK
     runs = [each for each in world.run_for(15).container_runs if each.attempt]
     assert [(each.version, each.exit_code) for each in runs] == [(1, 0), (2, 0)]
+
+
+@pytest.mark.parametrize("base", [SERVICE, REPLICATED], ids=["stateless", "replicated"])
+@pytest.mark.parametrize(("old", "new"), list(permutations(["strict", "available", "none"], 2)))
+def test_replica_fails_over_in_the_mode_of_its_revision(world, rollout, base, old, new) -> None:
+    owner = fail_update(world, base | {"failover": old}, base | {"failover": new}, rollout=rollout)
+    world.nodes[owner].cut_power()
+    runs = world.run_for(30).container_runs
+    running = [each.version for each in runs if each.is_running and each.slot == "shop/db.1"]
+    assert running == ([] if old == "none" else [1])
+    assert not runner.check_safety(world)
+
+
+def test_replica_needs_no_lease_after_a_failed_update_to_strict(world, rollout) -> None:
+    owner = fail_update(world, SERVICE, STRICT, rollout=rollout)
+    for name in sorted(world.nodes.keys() - {owner}):
+        world.nodes[name].cut_power()
+    assert db_device(world.run_for(30)) == owner
+
+
+def test_replication_follows_the_settings_of_the_running_revision(world, rollout) -> None:
+    slow = VOLUME | {"replicate": {"every": "10m", "copies": 2, "failover_after": "10m"}}
+    owner = fail_update(world, REPLICATED, slow, rollout=rollout)
+    rows = set(world.nodes[owner].storage.volumes["shop", "data"].files.rows)
+    world.run_for(15).nodes[owner].cut_power()
+    assert sum(len(each.storage.copies) for each in world.nodes.values()) == 1
+    standby = world.nodes[db_device(world.run_for(30))]
+    assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
+
+
+@pytest.mark.parametrize("base", [SERVICE, REPLICATED], ids=["stateless", "replicated"])
+@pytest.mark.parametrize(("old", "new"), [("available", "none"), ("none", "available")])
+def test_replica_keeps_its_mode_until_the_rollout_reaches_it(world, base, old, new) -> None:
+    assert deploy(world, {"api": SERVICE, "db": base | {"failover": old}}) == ExitCode.OK
+    update = {"api": SERVICE | {"env": {"A": "1"}}, "db": base | {"failover": new}}
+    slow = {"healthy_for": "10m", "progress_deadline": "20m"}
+    assert deploy(world, update, rollout=slow) != ExitCode.OK
+    running = {e.slot: e.version for e in world.container_runs if e.is_running}
+    assert running == {"shop/api.1": 2, "shop/db.1": 1}
+    world.nodes[db_device(world)].cut_power()
+    runs = world.run_for(30).container_runs
+    assert any(e.is_running and e.slot == "shop/db.1" for e in runs) == (old != "none")
