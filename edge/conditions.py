@@ -12,6 +12,8 @@ from msgspec.structs import asdict, replace
 
 from edge.model import CONDITION_VALUE_MAX, CONDITIONS_MAX, Condition, ReplicaStatus
 
+FAILING_STATES = frozenset({"failed", "backing-off"})
+"""States of a replica that was started but is not running."""
 FEATURE = "conditions"
 """Listed in a report that has conditions; `edge.legacy_status` translates all other reports."""
 

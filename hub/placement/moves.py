@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from msgspec import Struct, field
 
 from edge import control_labels
+from edge.conditions import FAILING_STATES
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
@@ -174,6 +175,8 @@ def stays_until_replaced(
     is_same = deployment.version == place.version
     if workload.failover != "available" or not (is_same or is_staged):
         return False
+    if successor and _is_failing(node, place.slot) and _is_failing(successor, place.slot):
+        return False  # it serves nobody, and would keep its whole group running twice
     return successor is None or not _is_healthy(successor, place.slot, deployment.version)
 
 
@@ -189,6 +192,10 @@ def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
         each.slot == slot and each.version >= version and (each.healthy or _has_failed_run(each))
         for each in successor.replicas
     )
+
+
+def _is_failing(node: DeviceStatus, slot: str) -> bool:
+    return any(each.slot == slot and each.state in FAILING_STATES for each in node.replicas)
 
 
 def _has_failed_run(replica: ReplicaStatus) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.conditions import FAILING_STATES
 from edge.documents import Control, Deployment
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, workload_of
@@ -21,10 +22,6 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
-
-FAILING_STATES = frozenset({"failed", "backing-off"})
-"""States of a replica that was started but is not running."""
-
 
 ReplicaOnDevice = tuple[str, str]
 """A replica ID, and the name of a device that reports running the replica."""

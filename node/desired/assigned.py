@@ -132,7 +132,18 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
+    is_moved = is_moved and not _is_group_staying(place, offered, rules)
     return is_old or is_moved or is_surplus or _rollback_removes(place, newest, rules)
+
+
+def _is_group_staying(
+    place: ReplicaPlace, offered: AssignedReplicas, rules: PlacementRules
+) -> bool:
+    """Return whether a part of the replica's group stays, so that failover would bring it back."""
+    signed = rules.deployment_for_replica(place)
+    if not (signed and signed.together and place.slot in rules.device.ownership.ours):
+        return False
+    return any(rules.deployment_for_replica(each) is signed for each in offered.values())
 
 
 def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:

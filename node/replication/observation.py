@@ -6,6 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import conditions
+from edge.conditions import FAILING_STATES
 from edge.names import Slot, deployment_of
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
@@ -24,7 +25,6 @@ from node.replication.records import UnitRecord
 from node.replication.units import UnitSpec
 from node.replication.waiting import MIN_UPTIME
 
-FAILING_STATES = frozenset({"backing-off", "failed"})
 LEAVING_SILENCE = 5.0
 """Seconds without a datagram after which a device that is shutting down counts as off."""
 NOTICE_TIMEOUT = 8.0

@@ -370,3 +370,13 @@ def test_new_volume_is_created_although_replicas_without_volumes_have_moved(worl
     assert deploy(world, {"api": api}) == ExitCode.OK
     assert run(world, "delete shop --yes") == ExitCode.OK
     assert deploy(world, {"api": api, "db": db}, together=True) == ExitCode.OK
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_group_with_a_failing_member_leaves_a_drained_site_as_a_whole(world) -> None:
+    broken = SERVICE | {"env": {"SIM_FAULT": "unhealthy"}}
+    assert deploy(world, {"api": broken, "cache": SERVICE}, together=True) != ExitCode.OK
+    assert run(world, "node drain n1") == ExitCode.OK
+    runs = world.run_for(90).container_runs
+    assert [each.node for each in runs if each.slot == "shop/cache.1"] == ["n1", "n2"]
+    assert {each.node for each in runs if each.is_running} == {"n2"}
