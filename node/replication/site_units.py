@@ -64,7 +64,12 @@ def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
         name = deployment_of(slot)
         workload = workload_of(slot)
         revision = agent.revisions.get((name, version))
-        if revision and any(e.replicate and e.name == workload for e in revision.workloads):
+        if revision is None:
+            continue
+        workloads = revision.workloads
+        if name in newest and newest[name].fallback == version:
+            workloads += newest[name].workloads
+        if any(each.replicate and each.name == workload for each in workloads):
             running[name] = revision
     older = {k: v for k, v in running.items() if k in newest and v.version < newest[k].version}
     result = dict(newest)
