@@ -361,7 +361,8 @@ class DataCoordinator(Struct, kw_only=True):
             return RevisionInfo()
         if name not in self._revisions or self._revisions[name].number != deployment.version:
             self._revisions[name] = units.describe_revision(deployment)
-        return self._revisions[name]
+        gates = self.loop.agent.rollouts.revision_change_conditions()
+        return replace(self._revisions[name], has_failed=gates.has_revision_failed(deployment))
 
     def _verified_original(self, unit: Unit) -> UnitRecord | None:
         for name, record in self.records.items():

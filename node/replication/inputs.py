@@ -31,6 +31,8 @@ class RevisionInfo(Struct, frozen=True, kw_only=True):
     """A hash of its workloads, without their number and place."""
     runs_jobs: bool = False
     """Whether it has a job that runs once for each revision."""
+    has_failed: bool = False
+    """Whether it has failed or was aborted, so that the data may already have its writes."""
 
 
 class LocalReplicas(Struct, frozen=True, kw_only=True):

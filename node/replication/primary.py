@@ -311,6 +311,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
                 return replace(decision, order=order)
         if settings is None:
             return self._forget_if_unneeded(inputs, record) or decision
+        self._needed_at = inputs.now
         due = self.schedule.due_times(inputs, _answering(inputs, record), settings.every)
         first = min(due, key=due.__getitem__, default="")
         if first and due[first] <= inputs.now and not (inputs.is_busy or is_on_trial):

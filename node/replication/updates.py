@@ -54,7 +54,8 @@ class UpdateGate(Struct):
         marks = self._with_outcome(inputs, record.history.marks)
         new = inputs.newest
         if not marks.applied:
-            number = inputs.local.revision or new.number
+            # A revision without `replicate` drops the marks, so its rollback begins here too.
+            number = new.number if new.has_failed else inputs.local.revision or new.number
             return replace(marks, applied=number, revision=number, spec=new.spec, is_updating=True)
         asked = (e.notice.revision for e in inputs.peers if e.notice.role != "primary")
         wanted = min(new.number, max((inputs.local.revision, *asked)))

@@ -6,6 +6,7 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device import runtime
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later, world
@@ -151,3 +152,39 @@ def test_replica_keeps_its_mode_until_the_rollout_reaches_it(world, base, old, n
     world.nodes[db_device(world)].cut_power()
     runs = world.run_for(30).container_runs
     assert any(e.is_running and e.slot == "shop/db.1" for e in runs) == (old != "none")
+
+
+@pytest.mark.parametrize("failover", ["none", "available"])
+def test_replication_ends_with_the_rollback_of_its_revision(world, failover) -> None:
+    assert deploy(world, {"db": VOLUME | {"failover": failover}}) == ExitCode.OK
+    unhealthy = REPLICATED | {"env": {"SIM_FAULT": "unhealthy"}}
+    assert deploy(world, {"db": unhealthy}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    world.run_for(60)
+    assert not any(each.storage.copies for each in world.nodes.values())
+    world.nodes[db_device(world)].cut_power()
+    assert any(e.is_running for e in world.run_for(30).container_runs) == (failover != "none")
+
+
+@pytest.mark.parametrize(("old", "new"), [("available", "none"), ("none", "available")])
+def test_drain_moves_the_data_after_a_rollback(world, old, new) -> None:
+    owner = fail_update(
+        world, VOLUME | {"failover": old}, VOLUME | {"failover": new}, rollout=ROLLOUT
+    )
+    rows = set(world.nodes[owner].storage.volumes["shop", "data"].files.rows)
+    assert run(world, f"node drain {owner} --wait --timeout 60s") == ExitCode.OK
+    assert rows <= set(world.nodes[db_device(world)].storage.volumes["shop", "data"].files.rows)
+
+
+@pytest.mark.parametrize("new", [VOLUME, REPLICATED], ids=["unreplicated", "replicated"])
+def test_restore_point_has_no_writes_of_the_failed_revision(
+    world, rollout, new, monkeypatch
+) -> None:
+    monkeypatch.setattr(runtime, "CONTAINER_READY_SECONDS", (3.0, 3.0))  # slower than a sync
+    assert deploy(world, {"api": SERVICE, "db": REPLICATED}) == ExitCode.OK
+    update = {"api": SERVICE, "db": new | {"env": {"SIM_FAULT": "unhealthy"}}}
+    assert deploy(world.run_for(120), update, rollout=rollout) == ExitCode.ROLLOUT_FAILED
+    runs = world.run_for(30).container_runs
+    updated_at = min(e.began_at for e in runs if (e.slot, e.version) == ("shop/db.1", 2))
+    points = [each for node in world.nodes.values() for each in node.storage.points.values()]
+    assert max(each.taken_at for each in points if each.point.revision == 2) <= updated_at
+    assert sum(len(node.storage.volumes) for node in world.nodes.values()) == 1  # none diverged
