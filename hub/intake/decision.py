@@ -93,8 +93,7 @@ def compute_scheduling_decision(
     The devices with the IDs in ``exported`` get assignments for an offline bundle.
     """
     if not state.is_trusted_by_fleet:
-        deployments = state.ledger.deployments
-        return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
+        return _decision_without_placement(state)
     snapshot = _snapshot(state, now, exported)
     specs = state.rollout_specs
     records = state.rollout_records
@@ -390,6 +389,10 @@ def _drain_input(
         drained_at={device: each.issued_at for device, each in ledger.nodes.items()},
         lapsed=lapsed,
     )
+
+
+def _decision_without_placement(state: HubState) -> SchedulingDecision:
+    return SchedulingDecision(placement=Placement(places={}), deployments=state.ledger.deployments)
 
 
 def _site_plan_input(
