@@ -32,6 +32,8 @@ class AddressClaim(Struct, frozen=True, array_like=True):
     was_minority: bool = False
     """Whether it has recently held the address while it reached under half of its site."""
     is_wireless: bool = False
+    takeovers: int = 0
+    """A change shows the holder that clients may have followed this device in a network split."""
 
     @property
     def weakness(self) -> tuple[int, bool]:

@@ -90,6 +90,7 @@ class Election(Struct, kw_only=True):
 
     A stalled link, or a switch port that is still blocked, loses all probes.
     """
+    _takeovers: int = 0
     _unanswered: int = 0
     _probed_at: float = NEVER_TIMESTAMP
     _renewed_at: float = NEVER_TIMESTAMP
@@ -126,7 +127,7 @@ class Election(Struct, kw_only=True):
             self._keep(own, inputs)
         else:
             self._stand_by(own, inputs)
-        self.claim = replace(own, holds=self.holds)
+        self.claim = replace(own, holds=self.holds, takeovers=self._takeovers)
         self.status = self._describe(own.address, inputs.now)
         return self._actions
 
@@ -203,6 +204,7 @@ class Election(Struct, kw_only=True):
             self._wake_at(now + series.gap)
         else:
             self._reset(holds=True)
+            self._takeovers += 1
             self._renewed_at = self._announced_at = now
             self._actions += ("assign", "announce", "reset-clients")
 

@@ -112,8 +112,8 @@ def test_address_stays_through_packet_loss():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [930840, 930976])
-def test_address_is_taken_from_a_holder_that_remains_a_suspect_after_a_pause(seed):
+@pytest.mark.parametrize("seed", [930840, 930976, 940133, 940404])
+def test_clients_are_served_through_a_split_in_which_a_paused_device_remains_a_suspect(seed):
     problems, _ = replay(seed)
     assert not problems
 
