@@ -12,7 +12,7 @@ SLOT = "shop/web.1"
 
 
 def device(revision=1):
-    status = SimpleNamespace(scheduling="active", planned={})
+    status = SimpleNamespace(scheduling="active", planned={}, labels={})
     agent = SimpleNamespace(device_status=lambda: status, assigned_revision=lambda _: revision)
     return DrainedReplicas(agent, GossipPublisher(SimpleNamespace(announce=lambda *_: None)))
 

@@ -1,7 +1,6 @@
 """Warns if a container port or mount path changes, although the program that uses it does not."""
 
 from collections.abc import Collection, Iterator
-from pathlib import PurePosixPath
 
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.model import Workload
@@ -47,7 +46,9 @@ def _changed_paths(old: Workload, new: Workload, image_paths: Collection[str]) -
     targets = {volume.source: volume.target for volume in new.volumes}
     for volume in old.volumes:
         target = targets.get(volume.source)
-        is_mounted = any(PurePosixPath(volume.target).is_relative_to(e.target) for e in new.volumes)
+        is_mounted = any(
+            f"{volume.target}/".startswith(f"{e.target.rstrip('/')}/") for e in new.volumes
+        )
         if target is None or is_mounted or volume.read_only:
             continue
         if target not in image_paths and target not in repr(_configuration(new)):

@@ -1,6 +1,5 @@
 """Translation of Compose networks, and the names and policy that result from it."""
 
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +9,7 @@ from edge.ctl.net import services
 from edge.documents import schemas
 from edge.rollout import replacement
 from edge.services import explanations, policy
+from tests.support import builders
 from tests.support.compose_files import converted, parse
 
 STACK = """
@@ -34,7 +34,7 @@ def workloads(text):
 
 
 def fleet(text):
-    return {"shop": SimpleNamespace(workloads=tuple(workloads(text).values()))}
+    return {"shop": builders.deployment("shop", workloads=tuple(workloads(text).values()))}
 
 
 def one_service(lines, networks="{}"):
