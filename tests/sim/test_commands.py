@@ -380,3 +380,21 @@ def test_group_with_a_failing_member_leaves_a_drained_site_as_a_whole(world) -> 
     runs = world.run_for(90).container_runs
     assert [each.node for each in runs if each.slot == "shop/cache.1"] == ["n1", "n2"]
     assert {each.node for each in runs if each.is_running} == {"n2"}
+
+
+def test_blue_green_deploy_waits_for_a_replica_that_was_failing_before(world) -> None:
+    rollout = {"strategy": "blue-green", "healthy_for": "1s"}
+    job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}}
+    assert deploy(world, {"db": SERVICE | CRASH}) != ExitCode.OK
+    repaired = SERVICE | {"image": "registry.example/app:2"}
+    assert deploy(world, {"db": repaired, "report": job}, rollout=rollout) == ExitCode.OK
+    assert ("shop/db.1", 2) in {(e.slot, e.version) for e in world.container_runs if e.is_running}
+
+
+def test_move_does_not_deploy_the_failed_revision_of_a_paused_rollout(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    pausing = ROLLOUT | {"on_failure": "pause"}
+    assert deploy(world, {"db": SERVICE | CRASH}, rollout=pausing) != ExitCode.OK
+    target = min(world.nodes.keys() - {world.container_runs[0].node})
+    assert run(world.run_for(5), f"move shop/db.1 --to {target}") == ExitCode.FAILURE
+    assert [each.version for each in world.container_runs if each.is_running] == [1]

@@ -103,7 +103,11 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
 def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, problem: str) -> None:
     name = progress.newest.name
     revision = progress.newest.version
-    if not any(r.deployment == name and 0 < r.wanted < revision for r in fleet.snapshot.replicas()):
+    rows = [row for row in fleet.snapshot.replicas() if row.deployment == name]
+    revisions = {row.wanted for row in rows}
+    if progress.newest.fallback and not progress.is_done:
+        revisions |= {row.revision for row in rows}  # a device may have rolled back by itself
+    if not any(0 < each < revision for each in revisions):
         return
     state = "is still rolling out"
     advice = f"let it finish (see `edgectl rollout status {name}`)"

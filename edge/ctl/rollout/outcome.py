@@ -26,6 +26,7 @@ from edge.rollout_status import (
 from edge.text_utils import join_truncated
 
 STARTUP_STATES = frozenset({"pulling", "stopping", "starting"})
+FINISHED_PHASES = frozenset({"done", "promotable"})
 DEFAULT_FAILURE_REASON = "a replica failed"
 
 
@@ -90,7 +91,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     offline = {e.node for e in rollout.units if not e.online and e.version != e.wanted}
     if rollout.phase == "paused" or (rollout.phase == "done" and rollout.stranded):
         return RolloutStalled(problem=_stalled_message(rollout))
-    if rollout.phase in {"done", "promotable"}:
+    if rollout.phase in FINISHED_PHASES:
         waiting = tuple(sorted(offline))
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
         return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
@@ -108,7 +109,7 @@ def _is_restarting(rollout: RolloutView) -> bool:
 
 def _is_catching_up(rollout: RolloutView) -> bool:
     """Return whether a finished rollout has updating replicas, and no failure to report first."""
-    if rollout.phase != "done" or rollout.stranded or stuck_replicas_problem(rollout):
+    if rollout.phase not in FINISHED_PHASES or rollout.stranded or stuck_replicas_problem(rollout):
         return False
     return bool(updating_replicas(rollout))
 

@@ -119,7 +119,7 @@ class Update(RevisionStep, kw_only=True):
     @property
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
-        is_done = self.view and self.view.phase == "done"
+        is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
         return math.inf if self.is_staged and not is_done else DEFAULT_TIMEOUT
 
 
