@@ -1,6 +1,5 @@
 """Translation of Compose networks, and the names and policy that result from it."""
 
-
 import pytest
 
 from edge.ctl.deploy.fitting import downgrade
