@@ -103,11 +103,7 @@ sim *ARGS:
 # The simulations of `test`. The seeds are fixed, so a failure is caused by the change.
 [private]
 _sim:
-    python -m tests.sim.campaign general --first 1 --seeds 1
-    python -m tests.sim.campaign sites --first 1 --seeds 1
-    python -m tests.sim.campaign strict --first 1 --seeds 1
-    python -m tests.sim.campaign jobs --first 1 --seeds 1
-    python -m tests.sim.campaign rollouts --first 1 --seeds 1
+    python -m tests.sim.campaign general sites strict jobs rollouts --first 1 --seeds 1
     python -m tests.sim.campaign combined --first 1 --seeds 3
 
 # Simulate faults in two or three sites with per-site workloads: `./dev sim-sites 1000`

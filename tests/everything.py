@@ -21,6 +21,8 @@ from tests import night
 
 UNIT_SHARDS = ("tests/edge", "tests/sim", "tests/hub", "tests/node", "tests/adversary")
 """Each folder gets one pytest process. With xdist, every worker would collect all tests."""
+PLAIN_ASSERTS = "--assert=plain"
+"""Rewriting assertions is slow in a new clone. The retry of a failed file prints their values."""
 FOREGROUND = ("integration",)
 BACKGROUND = (
     "_format",
@@ -28,8 +30,8 @@ BACKGROUND = (
     "arch",
     "types",
     "_sim",
-    *(f"_unit {folder}" for folder in UNIT_SHARDS),
-    "_unit tests " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
+    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS),
+    f"_unit tests {PLAIN_ASSERTS} " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
     "docs",
 )
 """These run at low priority, on the CPU time that the labs leave while they wait.
@@ -106,7 +108,7 @@ def run(step: str, arguments: Sequence[str]) -> Result:
 
 def progress(step: str, output: str) -> str:
     """Describe how far a step is, from pytest's output so far."""
-    name = " ".join(step.split()[: 2 if step in BACKGROUND else 1]).lstrip("_")
+    name = " ".join(step.split()[: 2 if step.startswith("_unit") else 1]).lstrip("_")
     total = TEST_COUNT.search(output)
     if total is None:
         return name

@@ -164,7 +164,9 @@ def main() -> int:
     """Return 1 if an invariant was violated."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "kind", choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, ADDRESSES, COMBINED]
+        "kinds",
+        nargs="+",
+        choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, ADDRESSES, COMBINED],
     )
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
@@ -172,13 +174,16 @@ def main() -> int:
     parser.add_argument("-j", "--jobs", type=int, default=2)
     args = parser.parse_args()
     first = secrets.randbelow(FRESH) if args.first is None else args.first
-    emit(f"{args.kind} simulations, starting at seed {first}")
-    tally = run(args.kind, first, args.seeds, args.seconds, args.jobs)
-    if tally.pairs:
-        emit("\n".join(format_coverage(tally)))
-    verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
-    emit(f"{tally.played} {args.kind} simulations in {tally.lasted:.0f} s: {verdict}")
-    return 1 if tally.failed else 0
+    has_failed = False
+    for kind in args.kinds:
+        emit(f"{kind} simulations, starting at seed {first}")
+        tally = run(kind, first, args.seeds, args.seconds, args.jobs)
+        if tally.pairs:
+            emit("\n".join(format_coverage(tally)))
+        verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
+        emit(f"{tally.played} {kind} simulations in {tally.lasted:.0f} s: {verdict}")
+        has_failed |= bool(tally.failed)
+    return int(has_failed)
 
 
 if __name__ == "__main__":

@@ -15,8 +15,7 @@ from tests.support import labs, manual_node, sites
 from tests.support.labs import Lab, wait
 
 GROUPS = (
-    ("test_functions", "test_networking", "test_hub_proxy"),
-    ("test_apply", "test_data"),
+    ("test_apply", "test_functions", "test_networking", "test_hub_proxy", "test_data"),
     ("test_runs", "test_failover"),
     ("test_staged_deploy", "test_browser"),
     ("test_blue_green", "test_workloads", "test_host_access"),
