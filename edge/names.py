@@ -7,6 +7,8 @@ that alphabet (`HUB_IDENTITY` has a capital letter), so no device can be issued 
 """
 
 import re
+from collections.abc import Collection
+from fnmatch import fnmatchcase
 from typing import Annotated, NewType
 
 from msgspec import Meta
@@ -28,10 +30,18 @@ Its 43 characters hold two spare bits, which must be zero.
 """
 KeyText = Annotated[str, Meta(pattern=rf"\A{KEY_SPELLING}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
+REPLICAS_PER_SITE_MAX = 64
+_NUMBER_AT_SITE = r"(?:\.(?:[2-9]|[1-5][0-9]|6[0-4]))?"
 # ``.`` precedes a replica number, ``@`` a device name and ``~`` a site name.
 SlotName = Annotated[
-    str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9-]{1,63}(\.[1-9][0-9]{0,4}|[@~][a-z0-9-]{1,63})\Z")
+    str,
+    Meta(
+        pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9-]{1,63}"
+        rf"(\.[1-9][0-9]{{0,4}}|@[a-z0-9-]{{1,63}}|~[a-z0-9-]{{1,63}}{_NUMBER_AT_SITE})\Z"
+    ),
 ]
+SitePattern = Annotated[str, Meta(pattern=r"\A[a-z0-9*]([a-z0-9*-]{0,61}[a-z0-9*])?\Z")]
+"""A site's name, in which ``*`` stands for any characters: ``shop-*``."""
 HOST_SPELLING = r"\A[A-Za-z0-9.:_-]*\Z"
 HostText = Annotated[str, Meta(pattern=HOST_SPELLING, max_length=253)]
 """A bare host name or address, safe to write into configuration files."""
@@ -57,7 +67,8 @@ APPROVAL_LABEL = "tutti.approval"
 """The reserved label of device settings that approve nothing; see `edge.trust.approvals`."""
 SLOT = re.compile(
     r"(?P<deployment>[a-z0-9-]+)/(?P<workload>[a-z0-9-]+)"
-    r"(\.(?P<index>[1-9][0-9]{0,4})|@(?P<node>[a-z0-9-]+)|~(?P<site>[a-z0-9-]+))"
+    r"(\.(?P<index>[1-9][0-9]{0,4})|@(?P<node>[a-z0-9-]+)"
+    rf"|~(?P<site>[a-z0-9-]+){_NUMBER_AT_SITE})"
 )
 
 
@@ -87,9 +98,23 @@ def node_slot(deployment: str, workload: str, node: str) -> Slot:
     return Slot(f"{deployment}/{workload}@{node}")
 
 
-def site_slot(deployment: str, workload: str, site: str) -> Slot:
-    """Return the replica ID of a one-per-site workload: ``iot/broker~shop-7``."""
-    return Slot(f"{deployment}/{workload}~{site}")
+def site_slot(deployment: str, workload: str, site: str, number: int = 1) -> Slot:
+    """Return the ID of a replica at a site: ``shop/web~shop-7``, then ``shop/web~shop-7.2``."""
+    suffix = f".{number}" if number > 1 else ""
+    return Slot(f"{deployment}/{workload}~{site}{suffix}")
+
+
+def site_and_number(slot: str) -> tuple[str, int]:
+    """Return the site and number in a per-site replica's ID; ``("", 1)`` for other kinds."""
+    site, _, number = slot.partition("~")[2].partition(".")
+    return site, int(number or 1)
+
+
+def matches_site(patterns: Collection[str], site: str) -> bool:
+    """Return whether a list of `SitePattern` includes a site; an empty list includes all."""
+    if not patterns or site in patterns:
+        return True
+    return any(fnmatchcase(site, pattern) for pattern in patterns if "*" in pattern)
 
 
 def deployment_of(slot: str) -> str:
@@ -110,7 +135,7 @@ def workload_of(slot: str) -> str:
 def parts_of(slot: str) -> tuple[str, str, str]:
     """Split a replica ID into workload, separator and suffix: ``web``, ``.``, ``2``."""
     replica = replica_of(slot)
-    for separator in ".@~":
+    for separator in "~@.":
         workload, matched, suffix = replica.partition(separator)
         if matched:
             return workload, separator, suffix

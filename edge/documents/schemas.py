@@ -9,9 +9,9 @@ and devices omit anything newer from their reports.
 A report field that is marked `INFORMATIONAL` raises no version, and is omitted only at version 1.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, lru_cache
-from typing import TypeVar, cast, get_args
+from typing import Any, TypeVar, cast, get_args
 
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
@@ -48,6 +48,7 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
     called: str = ""
     """The feature's name in messages, copied from its `Since` marker."""
     old_prefix: str = ""
+    when: Callable[[Any], bool] | None = None
 
     @property
     def name(self) -> str:
@@ -59,7 +60,9 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
         """Return whether a struct in a document uses this schema feature."""
         if not isinstance(part, self.shape):
             return False
-        value = getattr(part, self.field)
+        return self.when(part) if self.when else self._is_new(getattr(part, self.field))
+
+    def _is_new(self, value: Any) -> bool:  # noqa: ANN401 - any field of a document
         if self.length:
             return len(value) > self.length
         if self.old_prefix:

@@ -9,7 +9,7 @@ from edge.documents.base import Document, Id, SecretName, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
 from edge.model.replication import DataStatus
-from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short, SlotName
+from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short
 
 FAILOVER_PLAN_DEVICES_MAX_V1 = 100
 """The most devices in a site's failover plan at schema version 1; more need version 2."""
@@ -193,7 +193,7 @@ class SiteMember(model.Value, frozen=True):
 class PlanSlot(model.Value, frozen=True):
     """A replica in a site's failover plan, with its last known device and failover counter."""
 
-    slot: Annotated[SlotName, Since(8, text="~")]
+    slot: model.ReplicaId
     node: Name
     device: Id
     version: Counter

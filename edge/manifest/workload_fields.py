@@ -43,6 +43,7 @@ from edge.units import MIB
 MAX_STANDBY_DEVICES = 100
 MIN_SHM_BYTES = MIB  # less means a missing unit
 NETWORK_CHOICES = ("bridge", "host", "none")
+ORDER_CHOICES = ("start-first", "stop-first")
 TIMEZONE_CHOICES = ("local",)
 LABELS: Schema = {"anyOf": [map_of(TEXT), list_of(TEXT)]}
 IMAGE_DISCLOSURE: Disclosure = {
@@ -225,6 +226,12 @@ WORKLOAD_FIELDS = {
         read=sections.read_job_settings,
         bundle=disclosures(subtables.RUN),
     ),
+    "order": Field(
+        choice(ORDER_CHOICES),
+        "Whether an update starts the new container before it stops the old one.",
+        parse=scalars.choice_parser(ORDER_CHOICES),
+        bundle="value",
+    ),
     "needs": Field(
         list_of(TEXT),
         "The workloads that must be ready before this one starts.",
@@ -384,6 +391,9 @@ WORKLOAD_FIELDS = {
         read=sections.read_load_balancing,
         bundle="value",
     ),
+    # `edge.manifest.parser` derives these from the whole manifest.
+    "site_needs": Field(bundle="value"),
+    "secrets_per": Field(bundle={"*": "value"}),
     # `edge.manifest.workloads` reads these into the `Draft`, as they need a registry or files.
     "image": Field(
         TEXT,

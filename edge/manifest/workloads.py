@@ -36,6 +36,8 @@ WORKLOAD_KEYS = {
     "via_hub": "",
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or a file to insert a device label's value",
+    "site_needs": "write `needs`",
+    "secrets_per": 'write NAME = { per = "site" } under [secret]',
     "args": "write `command`",
     "cap_add": "write security = { capabilities = [ … ] }",
     "container_name": "containers are named automatically; see `hostname`",

@@ -29,8 +29,10 @@ from edge.names import (
     Seconds,
     ServiceName,
     Short,
+    SitePattern,
     SlotName,
     Text,
+    site_and_number,
 )
 
 MIB = 1024 * 1024
@@ -82,6 +84,12 @@ PortNumber = Annotated[int, Meta(ge=1, le=65535)]
 Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
 Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
 Environment = Annotated[dict[Short, Text], Meta(max_length=256)]
+SecretSplit = Literal["site", "node"]
+NUMBERED_AT_SITE = Since(
+    12, called="replicas per site", when=lambda part: site_and_number(part.slot)[1] > 1
+)
+ReplicaId = Annotated[SlotName, Since(8, text="~"), NUMBERED_AT_SITE]
+"""The type of the ``slot`` fields in signed documents."""
 FILE_MAX = 64 * 1024  # bytes in one configuration file
 FILES_MAX = 128 * 1024  # bytes in all files of a workload
 FileText = Annotated[str, Meta(max_length=FILE_MAX)]
@@ -335,8 +343,13 @@ class Workload(Value, frozen=True):
 
     name: Name
     image: Image
-    replicas: Annotated[int, Meta(ge=0, le=10_000), KEEPS_CONTAINER] = 0
-    """The number of replicas in the fleet; 0 when ``every`` is set."""
+    replicas: Annotated[
+        int,
+        Meta(ge=0, le=10_000),
+        Since(12, called="replicas per site", when=lambda part: bool(part.every and part.replicas)),
+        KEEPS_CONTAINER,
+    ] = 0
+    """The number of replicas in the fleet or, with ``every``, at each site; there, 0 means one."""
     every: Annotated[Short, Since(8, values=("site",)), KEEPS_CONTAINER] = ""
     """Runs one replica per device or site, instead of a fixed number.
 
@@ -352,7 +365,12 @@ class Workload(Value, frozen=True):
     """Labels that a device must have to run the workload, like a Kubernetes nodeSelector."""
     prefer: Annotated[Labels, KEEPS_CONTAINER] = {}
     """Labels that make a device preferred (soft affinity)."""
-    sites: Annotated[tuple[Name, ...], Meta(max_length=256), KEEPS_CONTAINER] = ()
+    sites: Annotated[
+        tuple[SitePattern, ...],
+        Meta(max_length=256),
+        Since(12, text="*", called="site patterns"),
+        KEEPS_CONTAINER,
+    ] = ()
     """The sites at which the workload may run; empty means any."""
     command: Words = ()
     entrypoint: Words = ()
@@ -461,6 +479,19 @@ class Workload(Value, frozen=True):
         tuple[ServiceName, ...], Meta(max_length=256), Since(11), KEEPS_CONTAINER
     ] = ()
     """Workloads of other deployments that may collect this one's logs."""
+    order: Annotated[Literal["", "start-first", "stop-first"], Since(12), KEEPS_CONTAINER] = ""
+    """Overrides the rollout's update order."""
+    site_needs: Annotated[
+        tuple[Short, ...],
+        Meta(max_length=64),
+        Since(12, called="needs across devices"),
+        KEEPS_CONTAINER,
+    ] = ()
+    """The entries of the manifest's ``needs`` that may run on other devices of the site."""
+    secrets_per: Annotated[
+        dict[Name, SecretSplit], Meta(max_length=64), Since(12, called="[secret]")
+    ] = {}
+    """The entries of `secrets` that have a value for each site or device."""
 
     @property
     def images(self) -> tuple[Image, ...]:
@@ -511,7 +542,7 @@ class Workload(Value, frozen=True):
 class ReplicaPlace(Value, frozen=True):
     """A replica that the hub assigned to a device: its ID, revision and failover counter."""
 
-    slot: Annotated[SlotName, Since(8, text="~")]
+    slot: ReplicaId
     deployment: Name
     workload: Name
     version: Counter
@@ -562,7 +593,7 @@ class Condition(Value, frozen=True):
 class ReplicaStatus(Value, frozen=True):
     """The status of one replica, as reported by its device."""
 
-    slot: Annotated[SlotName, Since(8, text="~")]
+    slot: ReplicaId
     deployment: Name
     workload: Name
     version: Counter
@@ -674,7 +705,7 @@ class SealedText(Value, frozen=True):
 class Failure(Value, frozen=True):
     """A new revision that did not stay healthy on a device; for information only."""
 
-    slot: Annotated[SlotName, Since(8, text="~")]
+    slot: ReplicaId
     deployment: Name
     version: Counter
     at: Seconds = 0.0

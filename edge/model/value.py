@@ -1,5 +1,8 @@
 """The base class of signed types, and the marker for fields added in later schemas."""
 
+from collections.abc import Callable
+from typing import Any
+
 import msgspec
 
 
@@ -33,6 +36,8 @@ class Since(msgspec.Struct, frozen=True, gc=False):
     """The name to show in messages, if it differs from the field name."""
     old_prefix: str = ""
     """The prefix of all older items of a list; an item without it is new."""
+    when: Callable[[Any], bool] | None = None
+    """A predicate on the whole struct, for a new combination of older fields or values."""
 
 
 INFORMATIONAL = "informational"

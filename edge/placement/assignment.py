@@ -26,6 +26,7 @@ from edge.names import (
     NodeName,
     Slot,
     deployment_of,
+    matches_site,
     node_slot,
     numbered_slot,
     site_slot,
@@ -232,7 +233,7 @@ def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
                 site_slot(deployment, workload.name, site): site_nodes
                 for site, site_nodes in _sites(nodes).items()
                 if any(node.ready for node in site_nodes.values())
-                and all(not e.sites or site in e.sites for e in _colocated_workloads(ask))
+                and all(matches_site(e.sites, site) for e in _colocated_workloads(ask))
             }
         case _:
             return {

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from edge.documents import schemas
 from edge.model import Image, Resources, Workload
-from edge.names import Slot
+from edge.names import Slot, matches_site
 from edge.placement import cdi, device_files, platforms, ports, slot_kinds, substitution
 from edge.placement.views import Load, NodeView, free_memory
 from edge.units import GIB, MIB
@@ -65,7 +65,7 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
     ``labels`` are all of the device's labels, including ``fact.`` ones. Devices apply
     the same test to their assignments, so a hub cannot widen what was signed.
     """
-    if workload.sites and site not in workload.sites:
+    if not matches_site(workload.sites, site):
         return f"site {site} is not among {', '.join(sorted(workload.sites))}"
     for key, value in _required_labels(workload):
         if labels.get(key) != value:

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model import Value
+from edge.model import Since, Value
 from edge.names import Counter, Name, Seconds, Short
 from edge.rollout.strategies import StrategyName
 
@@ -26,6 +26,8 @@ class Wave(Value, frozen=True):
     nodes: Annotated[tuple[Name, ...], Meta(max_length=1024)] = ()
     share: Share = 0
     """The fraction of all devices in 1/10,000, including earlier waves; chosen by name hash."""
+    sites: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(12, called="waves_by")] = ()
+    """All devices of these sites are in the wave; only the health reports of `nodes` count."""
 
 
 class Limit(Value, frozen=True):
@@ -65,3 +67,5 @@ class Rollout(Value, frozen=True):
     window: Window | None = None
     keep_for: Seconds = 3600.0
     """Seconds for which blue-green keeps the old replicas after promotion."""
+    waves_by: Annotated[Literal["node", "site"], Since(12)] = "node"
+    """Whether the waves consist of devices or of whole sites."""

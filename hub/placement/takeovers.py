@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, matches_site
 from edge.placement import slot_kinds
 from edge.trust import Ledger
 from edge.trust.versions import VERSION_JUMP_MAX
@@ -96,7 +96,7 @@ def _may_hold(
     if not slot_kinds.is_allowed_at_site(slot, site):
         return False
     if owner is None:
-        return not workload.sites or site in workload.sites
+        return matches_site(workload.sites, site)
     return _belongs_to_site(ledger, owner, slot, site)
 
 

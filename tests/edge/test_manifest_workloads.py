@@ -245,7 +245,8 @@ def test_every_known_key_is_validated(key: str) -> None:
 def test_known_keys_match_the_model_fields() -> None:
     known = {key for key, advice in workloads.WORKLOAD_KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
-    assert known == fields - {"name", "values", "scale"} | {"qemu", "build", "via_hub"}
+    derived = {"name", "values", "scale", "site_needs", "secrets_per"}
+    assert known == fields - derived | {"qemu", "build", "via_hub"}
 
 
 @pytest.mark.parametrize("key", [key for key, word in workloads.WORKLOAD_KEYS.items() if word])

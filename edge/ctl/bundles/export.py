@@ -20,6 +20,7 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.rollout import old_revisions
 from edge.errors import EdgeError, StoreError, TrustError, WireError
 from edge.model import Image, PlatformImage, Workload
+from edge.names import matches_site
 from edge.placement import platforms
 
 
@@ -109,7 +110,7 @@ def _images(
     # A volume's seed is signed in one workload, but needed by all that mount the volume.
     folders = [image for each in workloads for image in each.folder_images]
     for workload in workloads:
-        if workload.name != name or (workload.sites and site not in workload.sites):
+        if workload.name != name or not matches_site(workload.sites, site):
             continue
         for image in (*workload.program_images, *folders):
             selected = (platforms.select_platform(image.platforms, e) for e in architectures)
