@@ -67,7 +67,7 @@ def pending_move(workload: Workload, before: Workload | None, slot: Slot) -> Nod
     """Return the target of a replica's move request, unless ``before`` had the same request."""
     for key, node in workload.prefer.items():
         is_done = before is not None and key in before.prefer
-        is_own = key.rpartition(".")[2] == parts_of(slot)[2]
+        is_own = key.removeprefix(REPLICA_MOVE_LABEL_PREFIX).partition(".")[2] == parts_of(slot)[2]
         if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
             return NodeName(node)
     return None

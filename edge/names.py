@@ -40,7 +40,8 @@ SlotName = Annotated[
         rf"(\.[1-9][0-9]{{0,4}}|@[a-z0-9-]{{1,63}}|~[a-z0-9-]{{1,63}}{_NUMBER_AT_SITE})\Z"
     ),
 ]
-SitePattern = Annotated[str, Meta(pattern=r"\A[a-z0-9*]([a-z0-9*-]{0,61}[a-z0-9*])?\Z")]
+SITE_PATTERN_SPELLING = r"[a-z0-9*]([a-z0-9*-]{0,61}[a-z0-9*])?"
+SitePattern = Annotated[str, Meta(pattern=rf"\A{SITE_PATTERN_SPELLING}\Z")]
 """A site's name, in which ``*`` stands for any characters: ``shop-*``."""
 HOST_SPELLING = r"\A[A-Za-z0-9.:_-]*\Z"
 HostText = Annotated[str, Meta(pattern=HOST_SPELLING, max_length=253)]
@@ -115,6 +116,15 @@ def matches_site(patterns: Collection[str], site: str) -> bool:
     if not patterns or site in patterns:
         return True
     return any(fnmatchcase(site, pattern) for pattern in patterns if "*" in pattern)
+
+
+def site_patterns_overlap(first: str, second: str) -> bool:
+    """Return whether some site name could match both of two `SitePattern`."""
+    if "*" not in first or "*" not in second:
+        return matches_site([first], second) or matches_site([second], first)
+    starts = sorted((each.partition("*")[0] for each in (first, second)), key=len)
+    ends = sorted((each.rpartition("*")[2] for each in (first, second)), key=len)
+    return starts[1].startswith(starts[0]) and ends[1].endswith(ends[0])
 
 
 def deployment_of(slot: str) -> str:

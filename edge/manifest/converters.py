@@ -57,6 +57,14 @@ def parse_name(value: object) -> str:
     return text
 
 
+def parse_site_pattern(value: object) -> str:
+    """Return a valid site name, or a pattern such as ``shop-*``."""
+    text = scalars.parse_text(value)
+    if not re.fullmatch(names.SITE_PATTERN_SPELLING, text):
+        raise invalid_value_error(text, f"a name is {names.NAME_RULE}; * matches any characters")
+    return text
+
+
 def parse_port(value: object) -> Port:
     """Parse a published port; a bare number is both the host and the container port."""
     if scalars.is_integer(value):

@@ -8,6 +8,7 @@ from edge.manifest.drafts import UNRESOLVED_IMAGE
 from edge.manifest.fields import Place, TomlTable, checked_table, convert_or_raise_at
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Port, Rejoin, Scale, Ulimit, Workload
+from edge.names import REPLICAS_PER_SITE_MAX
 from edge.placement import ports, slot_kinds
 from edge.units import HOUR
 
@@ -31,14 +32,21 @@ DEFAULT_WORKLOAD = Workload(name="default", image=UNRESOLVED_IMAGE)
 
 def read_replicas(table: TomlTable) -> int:
     if "every" in table:
-        if "replicas" in table:
-            problem = "cannot have both `every` and `replicas`: remove one of them"
-            raise table.error("every", problem)
-        return 0
+        return _read_replicas_per_site(table) if "replicas" in table else 0
     if isinstance(table.content.get("replicas"), dict):
         parse_min = scalars.int_parser(1, REPLICAS_MAX)
         return table.subtable("replicas", AUTOSCALE_KEYS).read("min", parse_min, 1)
     return table.read("replicas", scalars.int_parser(0, REPLICAS_MAX), 1)
+
+
+def _read_replicas_per_site(table: TomlTable) -> int:
+    if table.read("every", converters.parse_every_setting, "") != slot_kinds.ONE_REPLICA_PER_SITE:
+        problem = "cannot have both `every` and `replicas`: remove one of them"
+        raise table.error("every", f'{problem}, or write every = "site"')
+    if isinstance(table.content["replicas"], dict):
+        raise table.error("replicas", 'cannot autoscale with every = "site": write a number')
+    count = table.read("replicas", scalars.int_parser(1, REPLICAS_PER_SITE_MAX), 1)
+    return slot_kinds.encode_count_per_site(count)
 
 
 def read_scale(table: TomlTable) -> Scale | None:

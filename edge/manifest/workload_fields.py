@@ -20,7 +20,6 @@ from edge.manifest import (
 from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
-    NAME,
     PUBLISHED_PORT,
     SERVED_PORT,
     SIZE,
@@ -38,6 +37,7 @@ from edge.manifest.declarations import (
     shown,
     table_of,
 )
+from edge.names import SITE_PATTERN_SPELLING
 from edge.units import MIB
 
 MAX_STANDBY_DEVICES = 100
@@ -55,7 +55,7 @@ WORKLOAD_FIELDS = {
     "name": Field(read=lambda table: table.name, bundle="value"),
     "replicas": Field(
         {"anyOf": [integer(0, readers.REPLICAS_MAX), table_of(subtables.AUTOSCALING, ["max"])]},
-        "The number of replicas in the fleet, or a range for autoscaling. Default: 1.",
+        "The number of replicas in the fleet or at each site, or an autoscaling range. Default: 1.",
         read=readers.read_replicas,
         bundle="value",
     ),
@@ -94,9 +94,9 @@ WORKLOAD_FIELDS = {
         bundle={"*": "value"},
     ),
     "sites": Field(
-        list_of(NAME),
-        "The sites in which the workload can run. Default: all.",
-        parse=converters.parse_name,
+        list_of({**TEXT, "pattern": f"^{SITE_PATTERN_SPELLING}$"}),
+        'The sites in which the workload can run, such as "shop-*". Default: all.',
+        parse=converters.parse_site_pattern,
         bundle="value",
     ),
     "command": Field(

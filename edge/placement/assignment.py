@@ -29,7 +29,7 @@ from edge.names import (
     matches_site,
     node_slot,
     numbered_slot,
-    site_slot,
+    site_and_number,
     workload_of,
 )
 from edge.placement import colocation, data_moves, filters, locality, slot_kinds, volumes
@@ -230,10 +230,11 @@ def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
             }
         case "~":
             return {
-                site_slot(deployment, workload.name, site): site_nodes
+                slot: site_nodes
                 for site, site_nodes in _sites(nodes).items()
                 if any(node.ready for node in site_nodes.values())
                 and all(matches_site(e.sites, site) for e in _colocated_workloads(ask))
+                for slot in slot_kinds.site_slots(deployment, workload, site)
             }
         case _:
             return {
@@ -404,8 +405,10 @@ def _fill(fleet: _Fleet, group: _Group) -> None:
         case ".":
             _fill_among(fleet, group, list(group.slots), fleet.nodes, shared)
         case "~":
-            for slot in new:
-                _fill_among(fleet, group, [slot], group.slots[slot], shared)
+            for site in dict.fromkeys(site_and_number(slot)[0] for slot in new):
+                slots = slot_kinds.site_slots(ask.deployment, ask.workload, site)
+                slots = [slot for slot in slots if slot in group.slots]
+                _fill_among(fleet, group, slots, group.slots[slots[0]], shared)
         case _:
             for slot in new:
                 for name in group.slots[slot]:

@@ -12,7 +12,7 @@ from edge import conditions
 from edge.conditions import Promotion
 from edge.model import Condition
 from edge.model.replication import DataStatus
-from edge.names import NodeName, deployment_of, parts_of, workload_of
+from edge.names import NodeName, deployment_of, site_and_number, workload_of
 from edge.placement import data_moves, volumes
 from edge.placement.colocation import Request
 from edge.text_utils import join_truncated
@@ -45,8 +45,8 @@ class ReportIndex:
 
     def for_replica(self, slot: str) -> Sequence[Holder]:
         """Return the reports that may be about a replica's data."""
-        _, separator, suffix = parts_of(slot)
-        return self._reports.get((deployment_of(slot), suffix if separator == "~" else None), ())
+        site, _ = site_and_number(slot)
+        return self._reports.get((deployment_of(slot), site or None), ())
 
 
 class Recovery(Struct, frozen=True, kw_only=True):

@@ -1,11 +1,12 @@
 """The three kinds of replica ID (slot): numbered, per-device and per-site.
 
 ``web.2`` is one of N replicas in the fleet. ``reader@n1`` belongs to a device and never
-moves. ``broker~shop-7`` belongs to a site and moves among its devices.
+moves. ``broker~shop-7`` belongs to a site and moves among its devices. Any further
+replicas at that site are numbered from 2: ``broker~shop-7.2``.
 """
 
 from edge.model import Workload
-from edge.names import parts_of
+from edge.names import Slot, parts_of, site_and_number, site_slot
 
 ONE_REPLICA_PER_DEVICE = "*"
 """The value of ``every`` for one replica on each device."""
@@ -26,7 +27,7 @@ def describe_replicas(workload: Workload) -> str:
         case "@":
             return "one for every device"
         case "~":
-            return "one for each site"
+            return f"{workload.replicas or 'one'} for each site"
         case _ if workload.scale:
             return f"{workload.replicas} to {workload.scale.max} replicas"
         case _:
@@ -53,7 +54,25 @@ def workload_has_replica(workload: Workload, slot: str) -> bool:
     name, separator, suffix = parts_of(slot)
     if name != workload.name or separator != replica_id_separator(workload):
         return False
+    if separator == "~":
+        return site_and_number(slot)[1] <= count_per_site(workload)
     return separator != "." or int(suffix) <= max_replicas(workload)
+
+
+def count_per_site(workload: Workload) -> int:
+    """Return how many replicas a per-site workload has at each site."""
+    return workload.replicas or 1
+
+
+def encode_count_per_site(count: int) -> int:
+    """Return `Workload.replicas` for a count per site. One is 0, which older releases can read."""
+    return count if count > 1 else 0
+
+
+def site_slots(deployment: str, workload: Workload, site: str) -> list[Slot]:
+    """Return the IDs of a per-site workload's replicas at one site."""
+    numbers = range(1, count_per_site(workload) + 1)
+    return [site_slot(deployment, workload.name, site, number) for number in numbers]
 
 
 def max_replicas(workload: Workload) -> int:
@@ -70,5 +89,4 @@ def is_autoscaled_replica(workload: Workload, slot: str) -> bool:
 
 def is_allowed_at_site(slot: str, site: str) -> bool:
     """Return whether a replica may run at a site; a per-site replica cannot leave its site."""
-    _, separator, suffix = parts_of(slot)
-    return separator != "~" or suffix == site
+    return site_and_number(slot)[0] in {"", site}

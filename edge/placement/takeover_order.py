@@ -29,8 +29,8 @@ def sort_failover_candidates(
 
 
 def spread_group(slot: Slot) -> str:
-    """Return the workload of a numbered replica, or "" for a per-site or per-device one."""
-    return slot.rpartition(".")[0]
+    """Return a replica's ID without its number, or "" for a per-device replica."""
+    return "" if "@" in slot else slot.partition(".")[0]
 
 
 def sort_by_replica_count(

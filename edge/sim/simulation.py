@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from edge.model import Workload
-from edge.names import numbered_slot, site_slot
+from edge.names import matches_site, numbered_slot
 from edge.placement import slot_kinds
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
@@ -129,11 +129,13 @@ class Simulation:
         slots: list[str] = []
         for name, manifest in sorted(self.operator.manifests.items()):
             for workload in filter(matches, manifest.workloads):
-                numbers = range(1, workload.replicas + 1)
-                slots += [numbered_slot(name, workload.name, index) for index in numbers]
                 if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
-                    sites = workload.sites or sorted(self.scenario.sites)
-                    slots += [site_slot(name, workload.name, site) for site in sites]
+                    for site in sorted(self.scenario.sites):
+                        if matches_site(workload.sites, site):
+                            slots += slot_kinds.site_slots(name, workload, site)
+                else:
+                    numbers = range(1, workload.replicas + 1)
+                    slots += [numbered_slot(name, workload.name, index) for index in numbers]
         return tuple(slots)
 
     def log(self, kind: str, node: str, text: str) -> None:
