@@ -242,6 +242,8 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
     if fault := dependencies.find_invalid_dependency(workloads, is_together=is_together):
         at = root.place.at("workload", fault.workload, "needs", fault.position)
         raise at.error(fault.problem)
+    if not is_together:
+        workloads = {n: dependencies.split_site_needs(e, workloads) for n, e in workloads.items()}
     return [replace(each, template=workloads[each.name]) for each in drafts]
 
 

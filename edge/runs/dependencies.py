@@ -2,8 +2,11 @@
 
 A workload waits until a service is healthy, or until a job has succeeded or failed. With
 ``:started`` it waits only for the container's start, and with ``:optional`` a failure ends the wait
-too. All of them run on one device, so no coordination is needed. A job that depends on another
-job's success or failure is a *step*, and belongs to that job's run.
+too. A job that depends on another job's success or failure is a *step*, and belongs to that
+job's run.
+
+A dependency that always runs on its dependant's device is signed in ``needs``. Any other must run
+at each of the dependant's sites, and is signed in ``site_needs``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,6 +15,7 @@ from typing import Literal, NamedTuple, cast
 from msgspec import structs
 
 from edge.model import WELL, Port, ReplicaStatus, Workload
+from edge.names import matches_site
 from edge.text_utils import closest_match
 
 Condition = Literal["done", "failed", "started", "optional"]
@@ -32,6 +36,11 @@ def parse_dependency(entry: str) -> Dependency:
     """Parse one entry of ``needs``."""
     name, _, condition = entry.partition(":")
     return Dependency(name, cast("Condition", condition or "done"))
+
+
+def direct_dependencies(workload: Workload) -> tuple[Dependency, ...]:
+    """Return a workload's dependencies, on its own device and at its site."""
+    return tuple(map(parse_dependency, (*workload.needs, *workload.site_needs)))
 
 
 def is_condition_met(
@@ -96,7 +105,7 @@ def all_dependencies(workloads: Mapping[str, Workload], name: str) -> set[str]:
     pending = [name]
     while pending:
         known = workloads.get(pending.pop())
-        more = {parse_dependency(e).workload for e in known.needs} - seen if known else set()
+        more = {e.workload for e in direct_dependencies(known)} - seen if known else set()
         seen |= more
         pending += more
     return seen - {name}
@@ -164,7 +173,7 @@ def find_invalid_dependency(
         problem = f"cannot ever start because of a dependency cycle: {cycle[0]} needs {steps}"
         return DependencyProblem(cycle[0], 0, problem)
     split_run = _find_split_run(workloads, job_names)
-    return split_run or (None if is_together else _find_not_colocated(workloads))
+    return split_run or (None if is_together else _find_unreachable(workloads))
 
 
 def _find_split_run(
@@ -191,20 +200,38 @@ def first_job_of_workflow(name: str, workloads: Mapping[str, Workload]) -> str:
     return name
 
 
-def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem | None:
+def split_site_needs(workload: Workload, workloads: Mapping[str, Workload]) -> Workload:
+    """Move the dependencies that may run on another device from ``needs`` to ``site_needs``."""
+    needed = {each: workloads[parse_dependency(each).workload] for each in workload.needs}
+    local = tuple(each for each in workload.needs if is_colocated(workload, needed[each]))
+    others = tuple(each for each in workload.needs if each not in local)
+    return structs.replace(workload, needs=local, site_needs=others)
+
+
+def _find_unreachable(workloads: Mapping[str, Workload]) -> DependencyProblem | None:
+    """Find a dependency that is neither on its dependant's device nor at all of its sites."""
     for name, workload in workloads.items():
         for position, entry in enumerate(workload.needs):
-            other = parse_dependency(entry).workload
-            if not is_colocated(workload, workloads[other]):
-                problem = f"cannot wait for {other}: it may be on another device than this workload"
-                advice = "to co-locate them, write together = true at the top of the file"
-                if keys := _placement_differences(workload, workloads[other]):
-                    advice = (
-                        f"`needs` works only within one device, so remove it, or give both the "
-                        f"same {' and '.join(keys)} and write together = true at the top"
-                    )
-                return DependencyProblem(name, position, f"{problem}; {advice}")
+            other = workloads[parse_dependency(entry).workload]
+            if not is_colocated(workload, other) and (reason := _site_problem(workload, other)):
+                return DependencyProblem(name, position, f"cannot wait for {other.name}: {reason}")
     return None
+
+
+def _site_problem(workload: Workload, needed: Workload) -> str:
+    """Return why a workload cannot wait for one on another device, with the remedy, or ""."""
+    colocate = "write together = true at the top of the file"
+    if keys := _placement_differences(workload, needed):
+        colocate = f"give both the same {' and '.join(keys)} and {colocate}"
+    problem = "it may be on another device than this workload"
+    if workload.run and needed.run:
+        return f"{problem}, and jobs pass their outputs as local files; {colocate}"
+    if needed.every != "site":
+        return f'{problem}; write every = "site" in [workload.{needed.name}], or {colocate}'
+    # A pattern that matches the text of another pattern also matches all of that one's sites.
+    if not all(matches_site(needed.sites, each) for each in workload.sites or ("*",)):
+        return "it does not run at all the sites of this workload; give both the same `sites`"
+    return ""
 
 
 def _placement_differences(first: Workload, second: Workload) -> list[str]:

@@ -99,6 +99,30 @@ def test_reports_invalid_dependencies(workloads, expected):
     assert expected in problem if expected else not problem
 
 
+@pytest.mark.parametrize(
+    ("needed", "sites", "remedy"),
+    [
+        ({"every": "site"}, (), ""),
+        ({"every": "site", "sites": ("*",)}, (), ""),
+        ({"every": "site", "sites": ("shop-*",)}, ("shop-1*", "shop-7"), ""),
+        ({"every": "site", "sites": ("shop-1*",)}, ("shop-*",), "`sites`"),
+        ({"every": "site", "sites": ("shop-*",)}, (), "`sites`"),
+        ({"every": "role=db"}, (), 'every = "site"'),
+        ({"replicas": 1}, (), 'every = "site"'),
+    ],
+)
+def test_a_need_on_another_device_must_run_at_each_site_of_its_dependant(needed, sites, remedy):
+    till = builders.workload("till", every="role=till", sites=sites, needs=("db",))
+    problem = first_problem(builders.workload("db", **needed), till, is_together=False)
+    assert remedy in problem if remedy else not problem
+
+
+def test_only_needs_on_other_devices_become_site_needs():
+    known = {"db": builders.workload("db", every="site"), "a": a_job("a")}
+    split = dependencies.split_site_needs(a_job("b", "db:started", "a"), known)
+    assert (split.needs, split.site_needs) == (("a",), ("db:started",))
+
+
 def test_together_satisfies_the_colocation_requirement():
     one, other = a_job("a", every=""), a_job("b", "a", every="")
     assert not first_problem(one, other, is_together=True)
@@ -115,7 +139,7 @@ def test_a_step_inherits_the_placement_of_its_first_job():
 
 def test_advice_names_the_keys_that_together_would_reject() -> None:
     workloads = {
-        "collect": builders.workload("collect", every="site"),
-        "merge": builders.workload("merge", needs=("collect",)),
+        "collect": builders.workload("collect", every="site", run=Run()),
+        "merge": builders.workload("merge", needs=("collect",), run=Run()),
     }
     assert "`every`" in dependencies.find_invalid_dependency(workloads, is_together=False).problem
