@@ -1,7 +1,7 @@
 """Config files that are embedded in a deployment, and their ``@{label}`` placeholders.
 
-A device replaces each placeholder with the value of its own label. `parse` sees only the manifest;
-the caller supplies the files through `with_files`.
+A device replaces each placeholder with a value or with its own label. `parse` sees only the
+manifest; the caller supplies the files through `with_files`.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,10 +10,10 @@ from dataclasses import replace
 import msgspec
 
 from edge import names
-from edge.manifest import converters, kernel, mounts, scalars
+from edge.manifest import converters, kernel, mounts, scalars, values
 from edge.manifest.drafts import Draft, FileDraft, Manifest
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
-from edge.model import FILE_MAX, FILES_MAX
+from edge.model import FILE_MAX, FILES_MAX, ValueTable
 from edge.names import FACT_PREFIX
 from edge.placement import substitution
 
@@ -60,18 +60,19 @@ def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...
     keys = substitution.referenced_labels(texts.values())
     for key in keys:
         if not names.LABEL_KEY.fullmatch(key) or key.startswith(FACT_PREFIX):
-            problem = f"cannot use @{{{key}}}: write a label that you gave the device"
+            problem = f"cannot use @{{{key}}}: write a key of [values], a label that you set"
             raise place.error(f"{problem}, or @@{{ for a literal @{{")
     return keys
 
 
 def with_files(manifest: Manifest, read: FileReader) -> Manifest:
     """Return the manifest with the content of all its files loaded."""
-    drafts = tuple(_with_files(each, read) for each in manifest.workloads)
-    return replace(manifest, workloads=drafts)
+    drafts = tuple(_with_files(each, read, manifest.values) for each in manifest.workloads)
+    notices = (*manifest.notices, *values.unused_value_warnings(manifest.values, drafts))
+    return replace(manifest, workloads=drafts, notices=notices)
 
 
-def _with_files(draft: Draft, read: FileReader) -> Draft:
+def _with_files(draft: Draft, read: FileReader, tables: Mapping[str, ValueTable]) -> Draft:
     if not draft.files:
         return draft
     contents = {each.target: _read_text(each, read) for each in draft.files}
@@ -81,7 +82,7 @@ def _with_files(draft: Draft, read: FileReader) -> Draft:
         raise place.error(f"{problem}: the limit is {FILES_MAX}; put the files into an image")
     label_keys = tuple(sorted({*draft.template.values, *placeholder_labels(contents, place)}))
     template = msgspec.structs.replace(draft.template, files=contents, values=label_keys)
-    return replace(draft, template=template)
+    return values.with_values(replace(draft, template=template), tables, place)
 
 
 def _read_text(file: FileDraft, read: FileReader) -> str:

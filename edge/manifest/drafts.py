@@ -15,7 +15,7 @@ import msgspec
 from edge.errors import ManifestError
 from edge.manifest.fields import Place
 from edge.manifest.swarm import SwarmPlacement
-from edge.model import Image, PlatformImage, Workload
+from edge.model import Image, PlatformImage, ValueTable, Workload
 from edge.names import DeploymentName
 from edge.rollout.shapes import WHOLE, Rollout
 
@@ -175,7 +175,9 @@ class Manifest:
     )
     """Image ID → configuration and tar, for the folders that are too large to be signed."""
     notices: tuple[str, ...] = field(default=(), compare=False)
-    """The lines to show to the user about the conversion of a Compose file."""
+    """The lines to show to the user about unused values, or the conversion of a Compose file."""
+    values: Mapping[str, ValueTable] = field(default_factory=dict, compare=False, repr=False)
+    """All of ``[values]``. Each workload is signed with the entries that it uses."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

@@ -338,6 +338,17 @@ class Run(Value, frozen=True):
         return bool(self.topic or self.http)
 
 
+VALUE_OVERRIDES_MAX = 10_000
+
+
+class ValueTable(Value, frozen=True):
+    """The texts of one ``@{key}`` placeholder: a default, and overrides by site or device name."""
+
+    default: Text | None = None
+    site: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+    node: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+
+
 class Workload(Value, frozen=True):
     """One container definition in a deployment."""
 
@@ -435,7 +446,7 @@ class Workload(Value, frozen=True):
     reload: Annotated[Short, Since(7)] = ""
     """The signal sent to the container when its config files change; "" recreates it instead."""
     values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
-    """The device labels whose values replace ``@{label}`` placeholders in `env` and `files`."""
+    """The keys of the ``@{key}`` placeholders in `env` and `files`."""
     publish: Annotated[Publish, Since(6), KEEPS_CONTAINER] = "node"
     """Where the ports are published: on each replica's device, or on all devices of its site."""
     reach: Annotated[Reach, Since(6), KEEPS_CONTAINER] = "site"
@@ -492,6 +503,10 @@ class Workload(Value, frozen=True):
         dict[Name, SecretSplit], Meta(max_length=64), Since(12, called="[secret]")
     ] = {}
     """The entries of `secrets` that have a value for each site or device."""
+    value_tables: Annotated[
+        dict[Short, ValueTable], Meta(max_length=64), Since(12, called="[values]")
+    ] = {}
+    """The entries of the manifest's ``[values]`` that the placeholders use."""
 
     @property
     def images(self) -> tuple[Image, ...]:

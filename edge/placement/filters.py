@@ -126,6 +126,12 @@ def _allowed(ask: Ask, node: NodeView, _load: Load) -> str | None:
     return eligible(ask.workload, site=node.site, labels=node.labels)
 
 
+def _has_values(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    if ask.workload.value_tables and (key := substitution.missing_value(ask.workload, node)):
+        return substitution.describe_missing_value(key, node.site)
+    return None
+
+
 def _approved(_ask: Ask, node: NodeView, _load: Load) -> str | None:
     return None if node.ready else "not approved yet"
 
@@ -270,7 +276,7 @@ def _format_size(count: int) -> str:
 
 _Filter = Callable[[Ask, NodeView, Load], str | None]
 
-_SETTLED: tuple[_Filter, ...] = (_allowed, _approved, _scheduled, _has_ports)
+_SETTLED: tuple[_Filter, ...] = (_allowed, _approved, _scheduled, _has_values, _has_ports)
 _FILTERS: tuple[_Filter, ...] = (
     _allowed,
     _approved,
@@ -284,6 +290,7 @@ _FILTERS: tuple[_Filter, ...] = (
     _has_limits,
     _has_cdi_devices,
     _has_devices,
+    _has_values,
     _holds_secrets,
     _has_ports,
     _has_foreign_ports,

@@ -1,20 +1,33 @@
-"""Substitutes a device's label values for ``@{label}`` in a workload's env and files.
+"""Substitutes values and device labels for ``@{key}`` in a workload's env and files.
 
-Operators sign a device's labels, so a hub cannot change these values. ``@{site}`` and
+The first of these applies: the device's value, its site's value, its label, the default.
+Operators sign all of them, so a hub cannot change the result. ``@{site}`` and
 ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 """
 
 import re
 from collections.abc import Iterable, Mapping
+from typing import Protocol
 
 from msgspec.structs import replace
 
-from edge.model import Workload
+from edge.model import ValueTable, Workload
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
+
+
+class LabelledDevice(Protocol):
+    """The properties of a device that select its values."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def site(self) -> str: ...
+    @property
+    def labels(self) -> Mapping[str, str]: ...
 
 
 def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
@@ -42,9 +55,42 @@ def escape_placeholders(text: str) -> str:
 
 
 def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
-    """Return the first label that a workload refers to and a device lacks, or ""."""
+    """Return the first label that a workload refers to and a device lacks, or "".
+
+    Such a label selects devices. A key of ``[values]`` does not; see `missing_value`.
+    """
     required = (each for each in workload.values if each not in {SITE_LABEL, NODE_LABEL})
-    return next((each for each in required if each not in labels), "")
+    return next((e for e in required if e not in labels and e not in workload.value_tables), "")
+
+
+def missing_value(workload: Workload, device: LabelledDevice) -> str:
+    """Return the first key of ``[values]`` that has no text for a device, or ""."""
+    tables = workload.value_tables.items()
+    return next((key for key, table in tables if _select_text(key, table, device) is None), "")
+
+
+def describe_missing_value(key: str, site: str) -> str:
+    """Return why a device cannot run a workload, with the remedy."""
+    table = f"values.site.{site}" if site else "values"
+    return f"has no value for @{{{key}}}: add {key} to [{table}]"
+
+
+def _select_text(key: str, table: ValueTable, device: LabelledDevice) -> str | None:
+    fallback = device.labels.get(key, table.default)
+    return table.node.get(device.name, table.site.get(device.site, fallback))
+
+
+def device_values(workload: Workload, device: LabelledDevice) -> dict[str, str]:
+    """Return the text of each of a workload's placeholders that has one on a device."""
+    own = {SITE_LABEL: device.site, NODE_LABEL: device.name}
+    tables = ((key, workload.value_tables.get(key, ValueTable())) for key in workload.values)
+    texts = ((key, _select_text(key, table, device)) for key, table in tables)
+    return {key: text for key, text in texts if text is not None} | own
+
+
+def workload_on_device(workload: Workload, device: LabelledDevice) -> Workload:
+    """Return a workload as a device runs it, without the values of other devices."""
+    return substitute_workload_labels(workload, device_values(workload, device))
 
 
 def substitute_workload_labels(workload: Workload, values: Mapping[str, str]) -> Workload:
@@ -57,6 +103,7 @@ def substitute_workload_labels(workload: Workload, values: Mapping[str, str]) ->
         files={path: substitute_labels(text, values) for path, text in workload.files.items()},
         hostname=_host_name(workload.hostname, values),
         values=(),
+        value_tables={},
     )
 
 

@@ -9,6 +9,7 @@ import msgspec
 from edge import secret_files, virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
 from edge.model.value import KEEPS_CONTAINER
+from edge.placement.substitution import LabelledDevice, workload_on_device
 
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 _DEFAULTS = Workload(name="", image=PLACEHOLDER_IMAGE)
@@ -24,11 +25,15 @@ msgspec omits only that object when encoding, and containers are identified by t
 """
 
 
-def can_keep_container(old: Workload, new: Workload) -> bool:
+def can_keep_container(old: Workload, new: Workload, device: LabelledDevice | None = None) -> bool:
     """Return whether an update from ``old`` to ``new`` can keep the running containers.
 
-    The new image may support additional architectures.
+    The new image may support additional architectures. Placeholders are compared as ``device``
+    fills them in; without one, a change of any device's value counts.
     """
+    if device is not None:
+        old = workload_on_device(old, device)
+        new = workload_on_device(new, device)
     has_same_spec = container_spec(old) == container_spec(new)
     return has_same_spec and all(map(_is_covered_by, old.program_images, new.program_images))
 

@@ -98,23 +98,22 @@ def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]
 
 
 def substitute_labels(replicas: Iterable[Replica], status: DeviceStatus) -> tuple[Replica, ...]:
-    """Replace label placeholders in the replicas with this device's values."""
-    own = {substitution.SITE_LABEL: status.site, substitution.NODE_LABEL: status.name}
-    labels = {**status.labels, **own}
-    return tuple(_with_labels(each, labels) if each.workload.values else each for each in replicas)
+    """Replace placeholders in the replicas with this device's values."""
+    return tuple(_with_values(each, status) if each.workload.values else each for each in replicas)
 
 
-def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
-    """Fill in a replica's label placeholders; make the replica wait if a label is missing.
+def _with_values(replica: Replica, status: DeviceStatus) -> Replica:
+    """Fill in a replica's placeholders; make the replica wait if a label or value is missing.
 
-    Scheduling required these labels, so a missing one means that the device's stored labels were
-    damaged.
+    Scheduling required them, so a missing one means that the device's stored labels were damaged.
     """
-    if missing := substitution.missing_label(replica.workload, labels):
+    if missing := substitution.missing_label(replica.workload, status.labels):
         hold = Hold("label", "blocks start", f"label {missing} is missing on this device")
         return replace(replica, holds=(hold, *replica.holds))
-    workload = substitution.substitute_workload_labels(replica.workload, labels)
-    return replace(replica, workload=workload)
+    if missing := substitution.missing_value(replica.workload, status):
+        reason = substitution.describe_missing_value(missing, status.site)
+        return replace(replica, holds=(Hold("label", "blocks start", reason), *replica.holds))
+    return replace(replica, workload=substitution.workload_on_device(replica.workload, status))
 
 
 def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:

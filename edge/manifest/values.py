@@ -1,0 +1,112 @@
+"""Parses ``[values]``: the texts of ``@{key}`` placeholders, with overrides by site or device."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+
+import msgspec
+
+from edge import names
+from edge.manifest import converters, scalars
+from edge.manifest.drafts import Draft
+from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, expect_table
+from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, ValueTable, Workload
+from edge.placement import substitution
+from edge.placement.substitution import NODE_LABEL, SITE_LABEL
+from edge.text_utils import closest_match, join_truncated
+
+PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
+Overrides = dict[str, dict[str, str]]
+"""Key → name of a site or device → text."""
+
+
+def read_values(root: TomlTable) -> dict[str, ValueTable]:
+    """Return the manifest's values by key."""
+    place = root.place.at("values")
+    table = TomlTable(content=expect_table(root.content.get("values", {}), place), place=place)
+    plain = {k: v for k, v in table.content.items() if k not in {SITE_LABEL, NODE_LABEL}}
+    defaults = dict(_read_texts(plain, place))
+    sites = _read_overrides(table, SITE_LABEL)
+    nodes = _read_overrides(table, NODE_LABEL)
+    return {
+        key: ValueTable(default=defaults.get(key), site=sites.get(key, {}), node=nodes.get(key, {}))
+        for key in sorted({*defaults, *sites, *nodes})
+    }
+
+
+def _read_overrides(table: TomlTable, kind: str) -> Overrides:
+    advice = f"write the values of one {kind} under [values.{kind}.NAME]"
+    if not isinstance(table.content.get(kind, {}), dict):
+        raise table.error(kind, f"cannot set @{{{kind}}}, which each device defines: {advice}")
+    overrides: Overrides = {}
+    entries = table.read_entries(kind, VALUE_OVERRIDES_MAX)
+    for name, texts, place in sorted(entries, key=lambda entry: entry[0]):
+        if not isinstance(texts, dict):
+            raise place.error(f"cannot set a value without the name of a {kind}: {advice}")
+        if "*" in name:
+            raise place.error(f"cannot use a pattern here: {advice}, and defaults under [values]")
+        convert_or_raise_at(name, converters.parse_name, place)
+        for key, text in _read_texts(texts, place):
+            overrides.setdefault(key, {})[name] = text
+    return overrides
+
+
+def _read_texts(texts: Mapping[str, object], place: Place) -> Iterator[tuple[str, str]]:
+    for key, value in texts.items():
+        at = place.at(key)
+        if key in {SITE_LABEL, NODE_LABEL} or key.startswith(names.FACT_PREFIX):
+            raise at.error(f"cannot use the reserved key {key}: rename it")
+        if not names.LABEL_KEY.fullmatch(key):
+            rule = "write at most 63 lower-case letters and digits, with . _ / or - between them"
+            raise at.error(f"cannot use the key {scalars.quote_value(key)}: {rule}")
+        yield key, convert_or_raise_at(value, _parse_value, at)
+
+
+def _parse_value(value: object) -> str:
+    if isinstance(value, dict):
+        tables = "overrides go under [values.site.NAME] or [values.node.NAME]"
+        raise scalars.invalid_value_error(value, f"{tables}, and a key with dots needs quotes")
+    return scalars.parse_text(value)
+
+
+def with_values(draft: Draft, values: Mapping[str, ValueTable], place: Place) -> Draft:
+    """Return a workload with the values that its placeholders use; errors point to ``place``."""
+    keys = draft.template.values
+    if len(keys) > PLACEHOLDERS_MAX:
+        problem = f"cannot use {len(keys)} different placeholders in one workload"
+        raise place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
+    used = {key: values[key] for key in keys if key in values}
+    if not used:
+        return draft
+    template = msgspec.structs.replace(draft.template, value_tables=used)
+    _check_substituted_sizes(template, place)
+    return replace(draft, template=template)
+
+
+def _check_substituted_sizes(workload: Workload, place: Place) -> None:
+    """Raise if the longest values would take a variable or a file beyond its limit."""
+    longest = {
+        key: max(map(len, (table.default or "", *table.site.values(), *table.node.values())))
+        for key, table in workload.value_tables.items()
+    }
+
+    def length(text: str) -> int:
+        marks = substitution.LABEL_PLACEHOLDER_PATTERN.finditer(text)
+        known = (mark for mark in marks if not mark[1] and mark[2] in longest)
+        return len(text) + sum(longest[mark[2]] - len(mark[0]) for mark in known)
+
+    sizes = [(name, length(text), scalars.MAX_TEXT_CHARS) for name, text in workload.env.items()]
+    files = [(path, length(text), FILE_MAX) for path, text in workload.files.items()]
+    sizes += [*files, ("the workload's files", sum(size for _, size, _ in files), FILES_MAX)]
+    for name, size, limit in sizes:
+        if size > limit:
+            problem = f"cannot insert values into {name}: that can give {size} characters"
+            raise place.error(f"{problem}, and the limit is {limit}; shorten the longest values")
+
+
+def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Iterator[str]:
+    """Warn of unused keys, because a mistyped override silently leaves the default in effect."""
+    used = sorted({key for draft in drafts for key in draft.template.values})
+    if unused := [key for key in keys if key not in used]:
+        near = closest_match(unused[0], used)
+        advice = f"did you mean {near}?" if near else f"write @{{{unused[0]}}} in `env` or `files`"
+        yield f"warning: no workload uses these values: {join_truncated(unused)}; {advice}"
