@@ -12,7 +12,7 @@ import tomli
 
 from edge import text_utils
 from edge.errors import ManifestError
-from edge.manifest import converters, fields, replication, rollout, scalars, workloads
+from edge.manifest import converters, fields, replication, rollout, scalars, values, workloads
 from edge.manifest.drafts import Draft, Manifest
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import Workload
@@ -28,6 +28,7 @@ TOP_LEVEL_KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
+    "values": "",
     "replicate": "write it in a workload; with `together` it covers all of them",
     "version": "revisions are numbered automatically; remove this key",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
@@ -81,6 +82,8 @@ def _read_manifest(root: TomlTable) -> Manifest:
         )
         for key, value, at in tables
     ]
+    texts = values.read_values(root)
+    drafts = [values.with_values(e, texts, place.at("workload", e.name, "env")) for e in drafts]
     for draft in drafts:
         if problem := _broker_problem(draft.template, drafts):
             raise place.at("workload", draft.name, "run", "topic").error(problem)
@@ -101,6 +104,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
         rollout=rollout.read_rollout(root, templates),
         together=is_together,
         file=place.source.file,
+        values=texts,
     )
 
 

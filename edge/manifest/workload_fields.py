@@ -393,6 +393,7 @@ WORKLOAD_FIELDS = {
     ),
     # `edge.manifest.parser` derives these from the whole manifest.
     "site_needs": Field(bundle="value"),
+    "value_tables": Field(bundle="keys"),
     "secrets_per": Field(bundle={"*": "value"}),
     # `edge.manifest.workloads` reads these into the `Draft`, as they need a registry or files.
     "image": Field(

@@ -53,6 +53,18 @@ def format_manifest(content: Mapping[str, object]) -> str:
         for name, table in workloads.items():
             output += ["", f"[workload.{name}]", *table_lines(table)]
     for name, table in head.items():
-        if isinstance(table, Mapping):
+        if isinstance(table, Mapping) and name == "values":
+            output += values_lines(table)
+        elif isinstance(table, Mapping):
             output += ["", f"[{name}]", *table_lines(table)]
     return "\n".join([*output, ""])
+
+
+def values_lines(values: Mapping[str, object]) -> Iterator[str]:
+    """Yield ``[values]`` with one line for each site or device, which is the shortest form."""
+    overrides = {kind: each for kind, each in values.items() if isinstance(each, Mapping)}
+    if defaults := {key: each for key, each in values.items() if key not in overrides}:
+        yield from ("", "[values]", *table_lines(defaults))
+    for kind, by_name in overrides.items():
+        yield from ("", f"[values.{format_key(kind)}]")
+        yield from (f"{format_key(name)} = {format_value(each)}" for name, each in by_name.items())

@@ -149,6 +149,11 @@ def placement_after_drain(
     )
 
 
+def _missing_key(held: Held, node: NodeView) -> str:
+    label = substitution.missing_label(held.workload, node.labels)
+    return label or substitution.missing_value(held.workload, node)
+
+
 def eviction_warnings(
     nodes: Iterable[NodeView], current: Mapping[Slot, Held], deployments: Mapping[str, Deployment]
 ) -> tuple[str, ...]:
@@ -157,7 +162,7 @@ def eviction_warnings(
     warnings = []
     for slot, held in sorted(current.items()):
         node = by_name.get(held.node)
-        if node and (label := substitution.missing_label(held.workload, node.labels)):
+        if node and (label := _missing_key(held, node)):
             warnings.append(f"{slot} will stop on {node.name}, because it needs label {label}")
         if node is None or slot_kinds.is_per_device(held.workload):
             continue

@@ -13,7 +13,7 @@ from edge.ctl.deploy.previews import (
     replication_plan,
 )
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan
+from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan, mark_kept_containers
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -29,9 +29,9 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     data_input = replace(impact_input, before=planned.running)
     approved = replication_plan.approved_devices(fleet.ledger, deployment) | sealed.newly_approved
 
-    plan = make_deploy_plan(
-        before, deployment, planned.placement, planned.current_nodes, impact_input.older_workloads
-    )
+    older = impact_input.older_workloads
+    plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
+    plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)

@@ -143,6 +143,32 @@ def make_deploy_plan(
     )
 
 
+def mark_kept_containers(
+    plan: DeployPlan,
+    before: Deployment | None,
+    after: Deployment,
+    runs: Mapping[Slot, Workload],
+    nodes: Mapping[NodeName, NodeView],
+) -> DeployPlan:
+    """Mark replicas as unchanged if the revisions are equal with their own device's values."""
+    old = before.workloads_by_name if before else {}
+    new = after.workloads_by_name
+
+    def is_kept(change: ReplicaChange) -> bool:
+        running = runs.get(change.slot, old.get(change.workload))
+        if change.kind != "changed" or running is None:
+            return False
+        wanted = new[change.workload]
+        device = nodes.get(NodeName(change.node))
+        has_placeholders = bool(running.values or wanted.values)
+        return has_placeholders and replacement.can_keep_container(running, wanted, device)
+
+    changes = (
+        msgspec.structs.replace(e, kind="unchanged") if is_kept(e) else e for e in plan.changes
+    )
+    return msgspec.structs.replace(plan, changes=tuple(changes))
+
+
 def add_missing_labels(
     plan: DeployPlan, deployment: Deployment, nodes: Collection[NodeView]
 ) -> DeployPlan:

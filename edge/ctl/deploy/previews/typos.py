@@ -23,6 +23,7 @@ def _configuration(workload: Workload) -> tuple[object, ...]:
         workload.command,
         workload.env,
         workload.files,
+        workload.value_tables,
         workload.mounts,
     )
 
