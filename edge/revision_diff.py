@@ -57,7 +57,7 @@ def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[Sectio
     if before.together != after.together:
         kind: DiffKind = "added" if after.together else "removed"
         parts.append(SectionDiff(name=COLOCATION_SECTION, kind=kind))
-    if before.rollout != after.rollout:
+    if _flatten(before.rollout) != _flatten(after.rollout):
         parts.append(_part(ROLLOUT_SECTION, before.rollout, after.rollout))
     if before.scope != after.scope:
         scope = FieldDiff(path="name", before=before.scope, after=after.scope)
@@ -155,8 +155,8 @@ def format_ulimit(value: Ulimit) -> str:
 
 
 def format_wave(value: Wave) -> str:
-    """Format a rollout wave: its named devices, then its percentage."""
-    names = join_truncated(value.nodes)
+    """Format a rollout wave: its named sites or devices, then its percentage."""
+    names = join_truncated(value.sites or value.nodes)
     share = _format_share(value.share) if value.share else ""
     return " and ".join(part for part in (names, share) if part) or "no devices"
 
@@ -210,6 +210,8 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
             leaves[path] = child
     if isinstance(value, Workload) and value.disk:
         leaves["qemu"] = leaves.pop("image")
+    if isinstance(value, Rollout):
+        leaves["waves"] = leaves.pop("written_waves") or value.waves
     return leaves
 
 

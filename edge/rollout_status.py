@@ -44,6 +44,19 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
     return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
 
 
+def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
+    """Return whether the current wave is empty, or waits only for sites that cannot test it."""
+    if has_empty_wave(newest, status):
+        return True
+    if not (newest.rollout and status) or newest.rollout.waves_by != "site":
+        return False
+    if status.wave >= status.waves or is_paused_by_operator(status):
+        return False
+    pending = [each for each in status.units if each.wave <= status.wave and not each.proved]
+    faulty = {each.site for each in pending if each.bad or not each.online}
+    return bool(pending) and all(each.site in faulty for each in pending)
+
+
 def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
     """Return the replicas of run-once jobs that failed in a revision."""
     known = newest.workloads_by_name

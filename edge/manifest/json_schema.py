@@ -64,6 +64,7 @@ def _rollout() -> Schema:
         "waves": Field(
             list_of(TEXT_OR_INTEGER), 'Devices to update in turn: ["1", "site=lab", "100%"].'
         ),
+        "waves_by": Field(choice(rollout.WAVES_BY_CHOICES), "Whether waves are devices or sites."),
         "max_unavailable": Field(
             TEXT_OR_INTEGER, 'How many replicas can be down at once: 1 or "25%".'
         ),

@@ -8,7 +8,9 @@ never opens, or old and new containers that need the same port.
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import get_args
+from typing import Literal, get_args
+
+from msgspec import structs
 
 from edge.manifest import converters, cron, scalars
 from edge.manifest.drafts import RolloutDraft, WaveDraft
@@ -34,6 +36,7 @@ ROLLOUT_KEYS = {
     "max_surge": "write order and max_unavailable",
     "min_healthy_time": "write healthy_for",
     "parallelism": "write max_unavailable",
+    "written_waves": "write waves",
 }
 MACHINE_LOCAL_TIME_ZONES = frozenset({"localtime", "posixrules"})
 """Time zone names, such as ``localtime``, whose meaning differs from machine to machine."""
@@ -48,6 +51,8 @@ MAINTENANCE_WINDOW_KEYS = {
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
 ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
+WAVES_BY_CHOICES: tuple[Literal["node", "site"], ...] = ("node", "site")
+DEFAULT_SITE_WAVES = ("1", "100%")
 KEEP_FOR_RANGE = (0.0, 7 * DAY)
 DEFAULT_KEEP_FOR = 600.0
 """Seconds for which a blue-green rollout keeps the old replicas by default."""
@@ -61,9 +66,11 @@ _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 
 
 def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft | None:
-    """Return the ``[rollout]`` table, None if absent; raise `ManifestError`."""
+    """Return the ``[rollout]`` table, None if absent and not implied; raise `ManifestError`."""
     if "rollout" not in root:
-        return None
+        if not any(each.site_needs for each in workloads):
+            return None
+        root = TomlTable(content={"rollout": {}}, place=root.place)
     table = root.subtable("rollout", ROLLOUT_KEYS)
     name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy)
     strategy = strategies.get_strategy(name)
@@ -85,7 +92,47 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
     )
     _check_consistency(table, template)
     _check_side_by_side(table, template, workloads)
-    return RolloutDraft(template=template, waves=_waves(table, strategy), line=table.place.line)
+    waves = _waves(table, strategy)
+    if _has_site_waves(table, workloads):
+        limit = template.max_unavailable
+        template = with_site_defaults(template)
+        if "max_unavailable" in table:
+            template = structs.replace(template, max_unavailable=limit)
+        if "waves" in table:
+            template = structs.replace(template, written_waves=tuple(map(_format_wave, waves)))
+        else:
+            waves = tuple(map(parse_wave, template.written_waves))
+    return RolloutDraft(template=template, waves=waves, line=table.place.line)
+
+
+def with_site_defaults(rollout: Rollout) -> Rollout:
+    """Return settings that update one site, then all in parallel, one device at a time in each."""
+    is_limited = strategies.get_strategy(rollout.strategy).is_limited
+    return structs.replace(
+        rollout,
+        waves_by="site",
+        written_waves=DEFAULT_SITE_WAVES if is_limited else DEFAULT_SITE_WAVES[-1:],
+        group_by="site" if is_limited else "",
+        max_unavailable=Limit(share=WHOLE),
+    )
+
+
+def _has_site_waves(table: TomlTable, workloads: Iterable[Workload]) -> bool:
+    dependant = next((each.name for each in workloads if each.site_needs), "")
+    default = "site" if dependant else "node"
+    waves_by = table.read("waves_by", scalars.choice_parser(WAVES_BY_CHOICES), default)
+    if dependant and waves_by == "node":
+        why = f"{dependant} needs a workload on another device, which could be in a later wave"
+        raise table.error(
+            "waves_by", f'cannot use waves of devices: {why}; write waves_by = "site"'
+        )
+    return waves_by == "site"
+
+
+def _format_wave(wave: WaveDraft) -> str:
+    if wave.label:
+        return "=".join(wave.label)
+    return f"{wave.share / 100:g}%" if wave.share else str(wave.count)
 
 
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:

@@ -69,3 +69,7 @@ class Rollout(Value, frozen=True):
     """Seconds for which blue-green keeps the old replicas after promotion."""
     waves_by: Annotated[Literal["node", "site"], Since(12)] = "node"
     """Whether the waves consist of devices or of whole sites."""
+    written_waves: Annotated[
+        tuple[Short, ...], Meta(max_length=32), Since(12, called="waves_by")
+    ] = ()
+    """The waves of sites in manifest syntax, from which later revisions choose their sites."""

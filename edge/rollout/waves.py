@@ -2,7 +2,7 @@
 
 Each device has a hash bucket below 10,000, computed from the device and deployment names, so it
 cannot be chosen and anyone can verify it. A wave with a share of 2,500 (25 %) holds the devices
-whose bucket is below 2,500, including those of earlier waves.
+whose bucket is below 2,500, including those of earlier waves. Waves of sites name their sites.
 """
 
 import hashlib
@@ -18,33 +18,46 @@ def lot(deployment: str, node: str) -> int:
     return int.from_bytes(digest[:8], "big") % WHOLE
 
 
-def wave_of(deployment: str, rollout: Rollout, node: str) -> int:
+def wave_of(deployment: str, rollout: Rollout, node: str, site: str = "") -> int:
     """Return the index of the first rollout wave that includes the device.
 
-    A wave includes devices by name or by percentage. Waves are counted from 0. The last wave
+    A wave includes devices by site, name or percentage. Waves are counted from 0. The last wave
     includes every device.
     """
+    if site and rollout.waves_by == "site":
+        with_site = (index for index, wave in enumerate(rollout.waves) if site in wave.sites)
+        return next(with_site, len(rollout.waves) - 1)
     bucket = lot(deployment, node)
     waves = enumerate(rollout.waves)
     matching = (index for index, wave in waves if node in wave.nodes or bucket < wave.share)
     return next(matching, len(rollout.waves) - 1)
 
 
-def finder(deployment: str, rollout: Rollout) -> Callable[[str], int]:
-    """Return a function that finds a device's rollout wave, optimised for many lookups."""
+def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
+    """Return `wave_of` as a function of a device and its site, optimised for many lookups."""
     last = len(rollout.waves) - 1
     named: dict[str, int] = {}
+    sites: dict[str, int] = {}
     for index, wave in enumerate(rollout.waves):
+        for name in wave.sites:
+            sites.setdefault(name, index)
         for node in wave.nodes:
             named.setdefault(node, index)
     shares = [(index, wave.share) for index, wave in enumerate(rollout.waves)]
 
-    def find(node: str) -> int:
+    def find(node: str, site: str = "") -> int:
+        if rollout.waves_by == "site":
+            return sites.get(site, last) if site else named.get(node, last)
         bucket = lot(deployment, node)
         matching = (index for index, share in shares if bucket < share)
         return min(named.get(node, last), next(matching, last))
 
     return find
+
+
+def spread_key(rollout: Rollout, node: str, site: str) -> str:
+    """Return the name whose hash delays a device within the maintenance window."""
+    return site if rollout.waves_by == "site" else node
 
 
 def allowed(limit: Limit, count: int) -> int:

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
 from edge.rollout.admission import Admission
-from edge.rollout.shapes import Rollout, Window
+from edge.rollout.shapes import Rollout
 from edge.rollout.waves import lot
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
 
@@ -46,16 +46,17 @@ class UpdateSelection(Struct, frozen=True, kw_only=True):
 class MaintenanceWindowState(Struct, frozen=True, kw_only=True):
     """The state of a rollout's maintenance window, if any: when it opened or next opens."""
 
-    window: Window | None
+    rollout: Rollout
     now: float
     began_at: float | None = None
     opens_at: float | None = None
 
     def earliest_update_time(self, unit: RolloutReplica) -> float | None:
         """Return the earliest time, from now on, to update a replica; None for never."""
-        if self.window is None or unit.is_first_start_on_device:
+        if self.rollout.window is None or unit.is_first_start_on_device:
             return self.now
-        delay = windows.own_delay(self.window, unit.node)
+        key = waves.spread_key(self.rollout, unit.node, unit.site)
+        delay = windows.own_delay(self.rollout.window, key)
         if self.began_at is not None:
             return max(self.now, self.began_at + delay)
         return None if self.opens_at is None else self.opens_at + delay
@@ -153,10 +154,10 @@ def maintenance_window_state(rollout: Rollout, now: float) -> MaintenanceWindowS
     """Return the current state of the maintenance window in which a rollout may run."""
     window = rollout.window
     if window is None or windows.malformed(window):
-        return MaintenanceWindowState(window=window, now=now)
+        return MaintenanceWindowState(rollout=rollout, now=now)
     began_at = windows.began_at(window, now)
     opens_at = windows.opens_next(window, now)
-    return MaintenanceWindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
+    return MaintenanceWindowState(rollout=rollout, now=now, began_at=began_at, opens_at=opens_at)
 
 
 def _counts_as_unavailable(

@@ -180,7 +180,7 @@ def _standby_proofs(
     """Yield the reports that open a standby device's waves, up to `STANDBY_REPORT_BYTES_MAX`."""
     room = STANDBY_REPORT_BYTES_MAX
     for name in names:
-        wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
+        wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
         proofs = sources.evidence[name].waves.get(wave, ())
         room -= sum(len(each.envelope) for each in _documents(sources, proofs))
         if room < 0:
@@ -363,7 +363,7 @@ def _needed_proofs(
     updates = bool(assigned - running)
     rolls_back = bool(running - assigned)
     rolls_back |= assignment.ahead  # an earlier offline bundle may have updated the device
-    wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
+    wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
     return (*wave_proofs, *(selected.bad if rolls_back else ()))
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from edge.names import workload_of
 from edge.rollout import strategies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
@@ -180,8 +181,23 @@ def _current_wave(inputs: RolloutInput) -> int:
         return wave
     results = health_results_by_device(scope.units)
     while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
+        if rollout.waves_by == "site" and _has_untested_workload(inputs, wave):
+            break
         wave += 1
     return wave
+
+
+def _has_untested_workload(inputs: RolloutInput, wave: int) -> bool:
+    """Return whether later waves would get a workload that has passed on none of its canaries.
+
+    A site's devices run different workloads, so the reports of half of them do not cover all.
+    """
+    units = inputs.scope.units
+    ignored = inputs.memory.ignored_replica_ids
+    started = {workload_of(unit.slot) for unit in units if unit.wave <= wave}
+    untested = started - {workload_of(unit.slot) for unit in units if unit.proved}
+    later = (unit for unit in units if unit.wave > wave and unit.slot not in ignored)
+    return any(workload_of(unit.slot) in untested for unit in later)
 
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:

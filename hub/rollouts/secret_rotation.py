@@ -353,7 +353,7 @@ class _Step:
             node = device.status.name
             name = self.deployment.name
             needs = min(dependencies.count_dependencies(self.workloads, e.workload) for e in users)
-            wave = waves.wave_of(name, rollout, node)
+            wave = waves.wave_of(name, rollout, node, device.status.site)
             return needs, not device.down, wave, waves.lot(name, node), node
 
         for device in sorted(waiting, key=order):

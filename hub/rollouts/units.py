@@ -109,7 +109,7 @@ def collect_rollout_replicas(
         if status is None:
             continue
         if workload is not None and moves.workload_matches_device(workload, status):
-            units.append(_unit(spec, snapshot, slot, status, wave_of(node)))
+            units.append(_unit(spec, snapshot, slot, status, wave_of(node, status.site)))
         else:
             place = _source(snapshot, slot, node)[1]
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.

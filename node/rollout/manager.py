@@ -17,6 +17,7 @@ from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of
 from edge.rollout.shapes import Window
+from edge.rollout.waves import spread_key
 from edge.trust import Ledger
 from node.device.device import Device
 from node.device.state_files import StateFile
@@ -117,6 +118,7 @@ class RolloutManager(Struct, kw_only=True):
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
         return RolloutGates(
+            site=self._site,
             proofs=self.proofs,
             controls=self._ledger.controls,
             failed_revisions=self.bake.failed_revisions,
@@ -237,11 +239,17 @@ class RolloutManager(Struct, kw_only=True):
         """Return whether the maintenance window of any deferred update is open."""
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
-        return any(self.is_window_open(each.window if each else None) for each in rollouts)
+        return any(
+            each is None
+            or self.is_window_open(each.window, spread_key(each, self.device.name, self._site))
+            for each in rollouts
+        )
 
-    def is_window_open(self, window: Window | None) -> bool:
+    def is_window_open(self, window: Window | None, key: str = "") -> bool:
         """Return whether there is no maintenance window, or it is open by a clock that is set."""
-        return revision_rules.is_maintenance_window_open(window, self._time(), self.device.name)
+        return revision_rules.is_maintenance_window_open(
+            window, self._time(), key or self.device.name
+        )
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
@@ -257,6 +265,10 @@ class RolloutManager(Struct, kw_only=True):
     @property
     def _ledger(self) -> Ledger:
         return self.device.ledger
+
+    @property
+    def _site(self) -> str:
+        return self._ledger.site_of(self._ledger.me)
 
     def _time(self) -> float | None:
         """Return the wall clock time, or None if it predates a signed document and so is wrong."""

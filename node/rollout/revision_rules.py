@@ -24,7 +24,7 @@ from edge.model import ReplicaPlace
 from edge.names import deployment_of
 from edge.rollout import windows
 from edge.rollout.shapes import Rollout, Window
-from edge.rollout.waves import wave_of
+from edge.rollout.waves import spread_key, wave_of
 from edge.text_utils import pluralise
 from edge.trust import evidence
 from node.rollout.health_reports import PeerHealthReports
@@ -36,6 +36,8 @@ DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
 class RolloutGates(Struct, frozen=True, kw_only=True):
     """The state that allows or blocks a change of revision on this device."""
 
+    site: str = ""
+    """The device's site, as an operator signed it."""
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     controls: Mapping[str, Control] = field(default_factory=dict)
     """The operator's latest rollout command (promote or abort), by deployment name."""
@@ -139,7 +141,8 @@ def check_update(
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
         return Obstacle("closed", problem)
-    if not is_running or is_maintenance_window_open(rollout.window, gates.at, node):
+    key = spread_key(rollout, node, gates.site)
+    if not is_running or is_maintenance_window_open(rollout.window, gates.at, key):
         return None
     return Obstacle("window")
 
@@ -154,7 +157,7 @@ def _halt_reason(newest: Deployment, gates: RolloutGates) -> str:
 
 
 def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str) -> str:
-    wave = wave_of(newest.name, rollout, node)
+    wave = wave_of(newest.name, rollout, node, gates.site)
     if wave == 0:
         return ""
     control = gates.controls.get(newest.name)

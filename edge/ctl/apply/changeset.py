@@ -33,6 +33,7 @@ from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
 from edge.rollout import windows
+from edge.rollout.waves import spread_key
 from edge.text_utils import join_truncated, pluralise
 
 
@@ -151,11 +152,16 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
     ):
         return False
     updating = outcome.updating_replicas(rollout)
-    window = draft.deployment.rollout.window if draft.deployment.rollout else None
-    if window is None or any(each.version == rollout.version for each in updating):
+    settings = draft.deployment.rollout
+    window = settings.window if settings else None
+    if not (settings and window) or any(each.version == rollout.version for each in updating):
         return bool(updating)
     # A device that receives its assignment too late waits for the next window, without a reason.
-    return any(each.reason or windows.is_open(window, fleet.now(), each.node) for each in updating)
+    return any(
+        each.reason
+        or windows.is_open(window, fleet.now(), spread_key(settings, each.node, each.site))
+        for each in updating
+    )
 
 
 def _pruned(fleet: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:

@@ -155,15 +155,16 @@ def _size(count: int) -> str:
 
 def _rollout(rollout: Rollout) -> dict[str, Any]:
     table: dict[str, Any] = msgspec.to_builtins(rollout)
+    table.pop("written_waves", None)
     limit = rollout.max_unavailable
     if not strategies.get_strategy(rollout.strategy).is_limited:
         for name in ("max_unavailable", "group_by", "waves"):
             table.pop(name, None)
         return table
-    if "max_unavailable" in table:
+    if "max_unavailable" in table or rollout.waves_by == "site":
         percentage = revision_diff.format_max_unavailable(limit)
         table["max_unavailable"] = percentage if limit.share else limit.count
-    return table | {"waves": [*_waves(rollout.waves)]}
+    return table | {"waves": list(rollout.written_waves or _waves(rollout.waves))}
 
 
 def _waves(waves: Iterable[Wave]) -> Iterable[str]:

@@ -42,8 +42,8 @@ DEPLOYMENT_FIELDS = _fields(
     "type fleet name version issued_at parent scope fallback set together",
     workloads=WORKLOAD_FIELDS,
     rollout=_fields(
-        "strategy group_by healthy_for progress_deadline on_failure order keep_for",
-        waves=_fields("nodes share"),
+        "strategy group_by healthy_for progress_deadline on_failure order keep_for waves_by",
+        waves=_fields("nodes share sites"),
         max_unavailable=_fields("count share"),
         window=_fields("opens lasts zone spread"),
     ),

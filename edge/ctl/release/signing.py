@@ -8,7 +8,7 @@ from edge import control_labels
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.revisions import undo, wave_resolution
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.current_revision import CurrentRevision

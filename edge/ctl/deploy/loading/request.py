@@ -13,7 +13,7 @@ from edge.ctl.build import origins
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.revisions import wave_resolution
 from edge.ctl.deploy.revisions.port_conflicts import BlueGreenConflict
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.documents import Deployment, ImageOrigin
 from edge.errors import EdgeError, TrustError

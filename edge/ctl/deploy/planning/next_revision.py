@@ -9,7 +9,7 @@ from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import permissions
 from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
 from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import rejections
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
@@ -62,6 +62,7 @@ def revision_to_deploy(
     rollout = fleet.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
     deployment = request.apply_rollout(deployment, devices, fallback)
+    deployment = wave_resolution.with_current_sites(deployment, devices)
     if before and before.version == deployment.fallback == 1:
         first = fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
@@ -74,7 +75,7 @@ def revision_to_deploy(
         if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
             failure = "partial"
         has_other_waves = request.can_retry and before.rollout != deployment.rollout
-        if has_other_waves and rollout_status.has_empty_wave(before, rollout):
+        if has_other_waves and rollout_status.needs_other_waves(before, rollout):
             failure = "partial"
         if not failure or (failure == "partial" and not request.can_retry):
             return before, bool(failure)

@@ -83,7 +83,7 @@ def _schedule(
     running = _running_revision(before, older, rows)
     placed = _predict_placement(deployment, [*others, running] if running else others, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
-    devices = wave_resolution.rollout_devices(views, placed.places, where)
+    devices = wave_resolution.rollout_devices(views, placed.places, where, rows.replicas)
     deployment, has_failed = next_revision.revision_to_deploy(
         fleet, request, deployment, rows, devices
     )

@@ -224,7 +224,8 @@ def _with_wave_and_order(inputs: ImpactInput, change: ReplicaChange) -> ReplicaC
     order = ""
     rollout = inputs.rollout_settings
     if rollout is not None:
-        wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
+        view = inputs.nodes.get(NodeName(change.node))
+        wave = waves.wave_of(inputs.after.name, rollout, change.node, view.site if view else "") + 1
     if change.kind == "changed":
         order = _order_on_devices(inputs, change.workload, [change]).order
     return replace(change, wave=wave, order=order)

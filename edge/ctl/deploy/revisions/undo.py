@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from edge import control_labels, secret_files
 from edge.api.deployments import Revision
-from edge.ctl.deploy.revisions import overrides
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions import overrides, wave_resolution
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.model import Workload
@@ -144,6 +144,7 @@ def recompute_rollout_waves(
     Waves keep only the devices that still exist, because an empty wave could never pass. Without
     rollout settings, all devices update at once.
     """
+    deployment = wave_resolution.with_current_sites(deployment, fleet)
     if deployment.rollout is None or not overrides.has_replicas(deployment):
         return deployment
     rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})

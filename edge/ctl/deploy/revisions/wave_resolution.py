@@ -9,17 +9,19 @@ percentages. A wave that adds no device is dropped.
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
+from edge.conditions import FAILING_STATES
 from edge.ctl.deploy.revisions import overrides
+from edge.ctl.deploy.revisions.site_waves import MAX_NAMES_PER_WAVE, RolloutDevice, SiteWaveBuilder
 from edge.documents import Control, Deployment
 from edge.errors import ManifestError
 from edge.manifest import Manifest, WaveDraft
-from edge.names import NodeName, Slot
+from edge.manifest.rollout import DEFAULT_ROLLOUT, parse_wave, with_site_defaults
+from edge.names import NodeName, Slot, workload_of
 from edge.placement import NodeView
 from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
@@ -28,31 +30,35 @@ from edge.rollout_status import (
     ROLLBACK_PHASES,
 )
 
-MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
-SITE_LABEL_KEY = "site"
-
-
-class RolloutDevice(NamedTuple):
-    """A device that will run the deployment."""
-
-    name: str
-    site: str
-    labels: Mapping[str, str]
-    is_running: bool
-    """Whether the device already runs a replica of the deployment."""
-
 
 def rollout_devices(
-    views: Iterable[NodeView], places: Mapping[Slot, NodeName], where: Mapping[Slot, NodeName]
+    views: Iterable[NodeView],
+    places: Mapping[Slot, NodeName],
+    where: Mapping[Slot, NodeName],
+    rows: Iterable[ReplicaRow] = (),
 ) -> tuple[RolloutDevice, ...]:
     """Return the devices that will run the deployment, for assigning them to rollout waves.
 
     ``places`` is the planned placement of the replicas, and ``where`` the current one.
     """
-    after = set(places.values())
+    workloads: dict[NodeName, set[str]] = {}
+    for slot, node in places.items():
+        workloads.setdefault(node, set()).add(workload_of(slot))
     current = set(where.values())
-    used = (view for view in views if view.name in after)
-    return tuple(RolloutDevice(v.name, v.site, v.labels, v.name in current) for v in used)
+    failing = {row.node for row in rows if row.slot in where and row.state in FAILING_STATES}
+    return tuple(
+        RolloutDevice(
+            name=view.name,
+            site=view.site,
+            labels=view.labels,
+            is_running=view.name in current,
+            workloads=frozenset(workloads[view.name]),
+            is_online=view.reporting,
+            is_failing=view.name in failing,
+        )
+        for view in views
+        if view.name in workloads
+    )
 
 
 def with_rollout_settings(
@@ -67,13 +73,31 @@ def with_rollout_settings(
     if draft is None:
         return deployment
     has_replicas = overrides.has_replicas(deployment)
-    waves = _WaveBuilder(deployment.name, fleet)
+    builder = SiteWaveBuilder if draft.template.waves_by == "site" else _WaveBuilder
+    waves = builder(deployment.name, fleet)
     for index, wave in enumerate(draft.waves):
         if (problem := waves.add(wave)) and has_replicas:
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
     rollout = replace(draft.template, waves=tuple(waves.waves))
     return replace(deployment, rollout=rollout, fallback=fallback if has_replicas else 0)
+
+
+def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
+    """Choose the sites of each wave again, for a revision that inherits its rollout settings.
+
+    A wave whose selector no longer matches gets one other site, so that there is still a canary.
+    """
+    rollout = deployment.rollout or DEFAULT_ROLLOUT
+    if rollout.waves_by == "node" and any(each.site_needs for each in deployment.workloads):
+        rollout = with_site_defaults(rollout)
+    if not rollout.written_waves:
+        return deployment
+    builder = SiteWaveBuilder(deployment.name, fleet)
+    for text in rollout.written_waves:
+        if builder.add(parse_wave(text)):
+            builder.add(WaveDraft(count=len(builder.named) + 1))
+    return replace(deployment, rollout=replace(rollout, waves=tuple(builder.waves)))
 
 
 def rollback_target(
@@ -141,7 +165,7 @@ class _WaveBuilder:
             return ""
         if draft.label:
             key, value = draft.label
-            chosen = [each for each in self._fleet if _label_value(each, key) == value]
+            chosen = [each for each in self._fleet if each.has_label(key, value)]
             if not chosen:
                 why = f"no device that runs {self._deployment} has that label"
                 return f"cannot have a wave {key}={value}: {why}; see `edgectl plan`"
@@ -150,8 +174,8 @@ class _WaveBuilder:
             free = [each for each in running if not self._includes(each)]
             chosen = free[: max(0, draft.count - len(self._named))]  # earlier waves count too
         new = {each.name for each in chosen if not self._includes(each)}
-        if len(new) > MAX_NODES_PER_WAVE:
-            problem = f"cannot name {len(new)} devices in one wave (limit: {MAX_NODES_PER_WAVE})"
+        if len(new) > MAX_NAMES_PER_WAVE:
+            problem = f"cannot name {len(new)} devices in one wave (limit: {MAX_NAMES_PER_WAVE})"
             return f"{problem}; write a percentage"
         if new:
             self._named |= new
@@ -165,10 +189,6 @@ class _WaveBuilder:
         return lot(self._deployment, device.name)
 
 
-def _label_value(device: RolloutDevice, key: str) -> str | None:
-    return device.site if key == SITE_LABEL_KEY else device.labels.get(key)
-
-
 def _without_names(rollout: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
-    shares = [(bool(wave.nodes), wave.share) for wave in rollout.waves]
+    shares = [(bool(wave.nodes), wave.share) for wave in rollout.waves if not wave.sites]
     return replace(rollout, waves=rollout.waves[-1:]), shares

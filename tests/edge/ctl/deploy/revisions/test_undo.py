@@ -5,7 +5,7 @@ import pytest
 from edge import control_labels
 from edge.api.deployments import Revision
 from edge.ctl.deploy.revisions import overrides, undo
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.manifest.drafts import UNRESOLVED_IMAGE
 from edge.model import Workload

@@ -8,7 +8,7 @@ from edge import manifest
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy.revisions import wave_resolution
-from edge.ctl.deploy.revisions.wave_resolution import RolloutDevice
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.errors import ManifestError
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
@@ -24,7 +24,7 @@ BY_BUCKET = sorted(NAMES, key=lambda name: waves.lot("web", name))
 
 def device(name, site="home", *, runs=True, **labels):
     """Return a device that will run ``web``."""
-    return RolloutDevice(name, site, labels, runs)
+    return RolloutDevice(name, site, labels, runs, frozenset({"web"}))
 
 
 FLEET = tuple(device(name) for name in NAMES)
