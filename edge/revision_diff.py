@@ -113,7 +113,8 @@ def format_host_port(port: Port) -> str:
 
 def format_served_port(served: Serve) -> str:
     """Format a container port that other workloads connect to, in manifest syntax."""
-    return f"{served.port}{'' if served.protocol == 'tcp' else '/udp'}"
+    target = f":{served.target}" if served.target else ""
+    return f"{served.port}{target}{'' if served.protocol == 'tcp' else '/udp'}"
 
 
 def format_volume(mount: Volume) -> str:

@@ -19,7 +19,7 @@ HTTP_PORT = 80
 def forwarded_ports(workload: Workload) -> tuple[Serve, ...]:
     """Return the ports forwarded to a VM guest: published, service and probe ports."""
     ports = {(each.container, each.protocol) for each in workload.ports}
-    ports |= {(each.port, each.protocol) for each in workload.serves}
+    ports |= {(each.target or each.port, each.protocol) for each in workload.serves}
     urls = (probe.http for probe in (workload.health, workload.busy) if probe and probe.http)
     ports |= {(urlsplit(url).port or HTTP_PORT, "tcp") for url in urls}
     return tuple(Serve(port=port, protocol=kind) for port, kind in sorted(ports))

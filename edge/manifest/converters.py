@@ -40,8 +40,10 @@ _HOST_NAME = rf"{_LABEL}(?:\.{_LABEL})*"
 _ALIAS = r"(?a)[A-Za-z0-9](?:[A-Za-z0-9_.-]*[A-Za-z0-9])?"
 _DOTS = {".", ".."}
 _MODES = {"": False, "rw": False, "ro": True}
-_SERVED = re.compile(r"(?P<port>\d{1,5})(?:/(?P<protocol>tcp|udp))?", re.ASCII)
-_SERVED_ADVICE = 'write the port inside the container, 5432 or "53/udp"'
+_SERVED = re.compile(
+    r"(?P<port>\d{1,5})(?::(?P<target>\d{1,5}))?(?:/(?P<protocol>tcp|udp))?", re.ASCII
+)
+_SERVED_ADVICE = 'write the port inside the container, 5432 or "53/udp", or map one: "80:8080"'
 _PORT_ADVICE = 'write "8080:80", "8080:80/udp", "10.0.0.1:8080:80", "8000-8010:8000-8010" or 80'
 _TMPFS_ADVICE = 'write "/run" or "/tmp/cache:size=64MiB,mode=1777,exec"'
 _BY_NUMBER = r"/dev/(char|block)/"
@@ -124,14 +126,19 @@ def _address(text: str, value: object) -> str:
 
 
 def parse_service_port(value: object) -> Serve:
-    """Return a container port listed in ``serves``: 5432 or ``"53/udp"``."""
+    """Return a port listed in ``serves``: 5432, ``"80:8080"`` or ``"53/udp"``."""
     if scalars.is_integer(value):
         return Serve(port=_port_number(value, value))
     match = _SERVED.fullmatch(value) if isinstance(value, str) else None
     if match is None:
         raise invalid_value_error(value, _SERVED_ADVICE)
     number = _port_number(int(match["port"]), value)
-    return Serve(port=number, protocol="udp" if match["protocol"] == "udp" else "tcp")
+    target = _port_number(int(match["target"] or number), value)
+    return Serve(
+        port=number,
+        protocol="udp" if match["protocol"] == "udp" else "tcp",
+        target=0 if target == number else target,
+    )
 
 
 def parse_workload_ref(value: object) -> str:

@@ -29,7 +29,7 @@ PORT: Schema = {**TEXT_OR_INTEGER, "minimum": 1, "maximum": converters.PORT_MAX}
 PUBLISHED_PORT: Schema = {**PORT, "pattern": r"^(.+:)?[0-9]{1,5}(-[0-9]{1,5})?(/(tcp|udp))?$"}
 SERVED_PORT: Schema = {
     **PORT,
-    "pattern": f"^([0-9]{{1,5}}(/(tcp|udp))?|{sections.EXPOSED_PORTS_KEYWORD})$",
+    "pattern": f"^([0-9]{{1,5}}(:[0-9]{{1,5}})?(/(tcp|udp))?|{sections.EXPOSED_PORTS_KEYWORD})$",
 }
 VOLUME: Schema = {**TEXT, "pattern": "^[^:]+:[^:]"}
 

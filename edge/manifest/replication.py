@@ -120,6 +120,9 @@ def _settings_errors(
             problem = f"cannot have other `replicate` settings than {owner.name}"
             why = "because their volumes are replicated as one unit"
             yield at.at("replicate").error(f"{problem}, {why}: keep it in only one of them")
+        if member.order == "start-first" and (member.replicate or member.volumes):
+            problem = f"cannot run an old and a new replica of {member.name} on replicated volumes"
+            yield at.at("order").error(f"{problem}: remove `order`")
         if member.secrets and member.takers < copies:
             problem = f"cannot keep more copies ({copies}) than standby devices get the secrets"
             yield at.at("takers").error(f"{problem} ({member.takers}): write takers = {copies}")

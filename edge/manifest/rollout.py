@@ -12,7 +12,7 @@ from typing import Literal, get_args
 
 from msgspec import structs
 
-from edge.manifest import converters, cron, scalars
+from edge.manifest import converters, cron, scalars, update_order
 from edge.manifest.drafts import RolloutDraft, WaveDraft
 from edge.manifest.fields import TomlTable, toml_keys_of_struct
 from edge.manifest.scalars import invalid_value_error
@@ -67,7 +67,7 @@ _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 
 def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft | None:
     """Return the ``[rollout]`` table, None if absent and not implied; raise `ManifestError`."""
-    if "rollout" not in root:
+    if "rollout" not in root and not any(each.order for each in workloads):
         if not any(each.site_needs for each in workloads):
             return None
         root = TomlTable(content={"rollout": {}}, place=root.place)
@@ -91,6 +91,8 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
         keep_for=_keep_for(table, strategy),
     )
     _check_consistency(table, template)
+    for workload in workloads:
+        update_order.check_workload_order(root, workload, template)
     _check_side_by_side(table, template, workloads)
     waves = _waves(table, strategy)
     if _has_site_waves(table, workloads):
@@ -283,20 +285,24 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             problem = f"cannot reload files of {workload.name} in two sets of replicas (blue-green)"
             advice = 'old replicas would get the new files too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem}: {advice}")
-        if workload.disk and workload.volumes and template.order == "start-first":
+        inherits_start_first = template.order == "start-first" and not workload.order
+        if workload.disk and workload.volumes and inherits_start_first:
             problem = f"cannot start a new VM of {workload.name} beside the old one"
             why = f"the VM that has disk {workload.volumes[0].source} attached must stop first"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         why = order.clash(workload, template)
         if why and is_blue_green:
             raise table.error(*_blue_green_error(workload, template, why))
-        if why and template.order == "start-first":
+        other_remedy = ""
+        if order.stops_only_for_ports(workload):
+            other_remedy = f', or order = "start-first" in [workload.{workload.name}]'
+        if why and inherits_start_first:
             problem = f"cannot start a new replica of {workload.name} beside the old one"
-            raise table.error("order", f'{problem}: {why}; write order = "auto"')
+            raise table.error("order", f'{problem}: {why}; write order = "auto"{other_remedy}')
         if why and template.max_unavailable == Limit():
             problem = f"cannot replace {workload.name} when none may be unavailable"
             advice = "the old replica must stop first; write max_unavailable = 1"
-            raise table.error("max_unavailable", f"{problem}: {why}, so {advice}")
+            raise table.error("max_unavailable", f"{problem}: {why}, so {advice}{other_remedy}")
 
 
 def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:

@@ -88,6 +88,7 @@ KEYS_INVALID_FOR_JOBS = {
 }
 ALIASES_MAX = 64  # `edge.model.Workload.aliases`
 MAX_HOSTS_ENTRIES = 64  # `edge.model.Workload.hosts`
+MAPPED_PORTS_MAX = 16  # they must fit one gossip entry: see `node.network.target_ports`
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The value in `serves` that stands for all ports that the image exposes."""
 IP_LIKE_NAME_PATTERN = re.compile(r"localhost|\d+|0x[0-9a-f]*")
@@ -339,9 +340,21 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     if len(served) > converters.PORTS_MAX:
         problem = f"cannot serve {len(served)} ports: at most {converters.PORTS_MAX}"
         raise table.error("serves", problem)
+    _check_port_mappings(table, served)
     if listed:
         _require_reachable(table, "serves", name)
     return served
+
+
+def _check_port_mappings(table: TomlTable, served: tuple[Serve, ...]) -> None:
+    mapped = [each for each in served if each.target]
+    if len(mapped) > MAPPED_PORTS_MAX:
+        raise table.error("serves", f"cannot map {len(mapped)} ports: at most {MAPPED_PORTS_MAX}")
+    outer_ports = [(each.port, each.protocol) for each in served]
+    for mapping in mapped:
+        if outer_ports.count((mapping.port, mapping.protocol)) > 1:
+            problem = f"cannot send port {mapping.port} to two container ports"
+            raise table.error("serves", f"{problem}: remove one entry")
 
 
 def _require_reachable(table: TomlTable, key: str, name: str) -> None:

@@ -333,9 +333,9 @@ WORKLOAD_FIELDS = {
     ),
     "serves": Field(
         list_of(SERVED_PORT),
-        "Ports on which other workloads reach this one.",
+        'Ports on which other workloads reach this one: 5432, "80:8080".',
         read=lambda table: sections.read_service_ports(table, table.name),
-        bundle=shown("port protocol"),
+        bundle=shown("port protocol target"),
     ),
     "aliases": Field(
         list_of(TEXT),

@@ -141,6 +141,8 @@ class Serve(Value, frozen=True):
 
     port: PortNumber
     protocol: Protocol = "tcp"
+    target: Annotated[int, Meta(ge=0, le=65535), Since(12, called="port mappings in serves")] = 0
+    """The port inside the container; 0 if it is the same."""
 
 
 class Volume(Value, frozen=True):

@@ -4,6 +4,9 @@ Two ports with the same number and protocol conflict if they have the same addre
 either is a wildcard. The IPv6 wildcard also covers IPv4, because Linux binds both.
 """
 
+from collections.abc import Iterable
+from itertools import product, starmap
+
 from edge.model import Port, Workload
 
 WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
@@ -18,6 +21,10 @@ def ports_conflict(first: Port, second: Port) -> bool:
         return False
     wildcards = WILDCARD_ADDRESSES.intersection((first.address, second.address))
     return bool(wildcards) or first.address == second.address
+
+
+def any_conflict(first: Iterable[Port], second: Iterable[Port]) -> bool:
+    return any(starmap(ports_conflict, product(first, second)))
 
 
 def is_loopback(address: str) -> bool:
@@ -48,6 +55,12 @@ def container_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports that are forwarded to a workload's containers."""
     trigger = http_trigger_service_port(workload)
     return tuple(port for port in workload.ports if not is_http_trigger_port(port, trigger))
+
+
+def mapped_service_ports(workload: Workload) -> tuple[Port, ...]:
+    """Return the service ports (as ``host``) that lead to another port of the container."""
+    mapped = (each for each in workload.serves if each.target)
+    return tuple(Port(host=e.port, container=e.target, protocol=e.protocol) for e in mapped)
 
 
 def is_http_trigger_port(port: Port, http: int) -> bool:

@@ -2,8 +2,8 @@
 
 Start-first has no downtime: the old container runs until the new one is healthy.
 Stop-first is used if both would need an exclusive resource. Devices and `edgectl plan`
-apply the same rule. A blue-green rollout runs both revisions for longer, so the new one
-must publish other host ports; `edgectl` checks that before signing.
+apply the same rule. A workload's own ``order`` overrides the rollout's, and only it lets both
+containers publish the same host port. For blue-green, `edgectl` checks that before signing.
 """
 
 from edge.model import Workload
@@ -14,15 +14,14 @@ IMAGE_VOLUMES_FEATURE = "stops-for-image-volumes"
 """Reported by devices that apply `stops_for_image_volumes`; older ones start first."""
 
 
-def stops_for_image_volumes(rollout: Rollout) -> bool:
+def stops_for_image_volumes(rollout: Rollout, workload_order: str = "") -> bool:
     """Return whether a container with an image's `VOLUME` stops first, to pass its data on.
 
     It does unless the manifest demands that old and new containers overlap.
     """
     has_two_sets = strategies.get_strategy(rollout.strategy).has_two_sets
-    return not (
-        has_two_sets or rollout.order == "start-first" or rollout.max_unavailable == Limit()
-    )
+    order = workload_order or rollout.order
+    return not (has_two_sets or order == "start-first" or rollout.max_unavailable == Limit())
 
 
 def clash(workload: Workload, rollout: Rollout) -> str:
@@ -39,6 +38,7 @@ def never_beside(workload: Workload, order: Order = "auto") -> str:
     """
     if workload.failover == "strict":
         return "strict failover allows only one running copy"
+    order = workload.order or order
     if order == "stop-first":
         return "the manifest sets the order to stop-first"
     return "" if order == "start-first" else _shared_resource(workload)
@@ -48,12 +48,17 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """Return why the old container must stop first, or "" for start-first.
 
     An explicit ``start-first`` overrides conflicts over volumes, devices and the host
-    network. It cannot override published ports or ``strict`` failover.
+    network. The workload's own also overrides published ports, but never ``strict`` failover.
     """
     holds_ports = workload.network == "bridge" and workload.ports
-    if holds_ports and workload.failover != "strict":
+    if holds_ports and workload.failover != "strict" and not workload.order:
         return f"host port {workload.ports[0].host} can have only one listener"
     return never_beside(workload, order)
+
+
+def stops_only_for_ports(workload: Workload) -> bool:
+    """Return whether a service could safely start first, if it set its own ``order``."""
+    return bool(stops_first(workload)) and not (workload.run or never_beside(workload))
 
 
 def _shared_resource(workload: Workload) -> str:

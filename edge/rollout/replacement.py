@@ -56,11 +56,12 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
     The result is the workload with all other fields reset, and whether it has at-most-once
     (``strict``) failover.
     """
+    forwarded = virtual_machines.forwarded_ports(workload) if workload.disk else ()
     spec = msgspec.structs.replace(
         secret_files.without_seeds(workload),
         **_IGNORED_FIELDS,
         takers=0,  # not the default, and part of the digests of existing containers
-        serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
+        serves=(*forwarded, *(each for each in workload.serves if each.target)),
         logs_from=("*",) if workload.logs_from else (),  # the mount is the same for any list
         run=Run() if workload.run else None,
         # With `reload`, new file contents go into the existing container.

@@ -413,6 +413,7 @@ class PodmanRuntime:
         ids = {image_keys.split_key(key)[1] for key in present}
         return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),
+            with_podman_ports=self.veths.replicas_with_podman_ports(ours),
             images=present,
             volume_paths={e: paths for e in ids if (paths := self._volume_paths(e))},
             used=frozenset(image_store.with_sha256_prefix(entry.image_id) for entry in listed)
@@ -469,6 +470,7 @@ class PodmanRuntime:
             exit_reason=last.exit_reason,
             last_exit_code=last.code,
             ports=veth.decode_ports_label(ports) if address else tuple(_ports(entry.ports or ())),
+            service_ports=veth.decode_ports_label(labels.get(veth.SERVICE_PORTS_LABEL, "")),
             address=address,
             has_device_shell=secret_mounts.HOST_SHELL_MOUNTED_LABEL in labels,
             host_name=labels.get(veth.NAME_LABEL, ""),

@@ -183,6 +183,8 @@ class Container(Struct, frozen=True, kw_only=True):
     last_exit_code: int | None = None
     """The code of that exit. Unlike `exit_code`, it is kept when Podman restarts the container."""
     ports: tuple[Port, ...] = ()
+    service_ports: tuple[Port, ...] = ()
+    """The service ports (as ``host``) that lead to another port of the container."""
     address: str = ""
     """The container's IP address on its veth pair, or "" if it is on a Podman network."""
     host_name: str = ""
@@ -239,5 +241,7 @@ class RuntimeSnapshot(Struct, frozen=True, kw_only=True):
     used: frozenset[str] = frozenset()
     """The image IDs of all containers, including those that Tutti did not create."""
     foreign: int = 0
+    with_podman_ports: frozenset[str] = frozenset()
+    """The replicas on Podman's network, where two containers cannot publish the same port."""
     volume_paths: Mapping[str, tuple[str, ...]] = {}
     """Image ID → the `VOLUME` paths that the image declares, if any."""

@@ -195,6 +195,10 @@ def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     may_have_volumes = observed.has_image_volumes(place.slot) or not observed.is_complete
     if may_have_volumes and desired_replicas.stops_for_image_volumes(place, revisions):
         return False
+    deployment = revisions.get((place.deployment, place.version))
+    workload = deployment.workloads_by_name.get(place.workload) if deployment else None
+    if workload and observed.may_block_port_switch(place.slot, workload):
+        return False
     return desired_replicas.starts_new_before_stopping_old(place, revisions)
 
 

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from edge.model import ReplicaStatus
+from edge.model import ReplicaStatus, Workload
+from edge.placement import ports
 from node.containers.actions import required_pulls
 from node.containers.replica import Container, Replica
 
@@ -19,6 +20,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     statuses: tuple[ReplicaStatus, ...] = ()
     backends: frozenset[str] = frozenset()
     """The names of the containers that get new connections."""
+    with_podman_ports: frozenset[str] = frozenset()
+    """See `RuntimeSnapshot.with_podman_ports`."""
     failed_runs: Mapping[str, int] = {}
     """Job replica ID → its `JobState.failed`."""
     is_complete: bool = False
@@ -39,6 +42,13 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     def has_image_volumes(self, slot: str) -> bool:
         """Return whether a service keeps data at its image's `VOLUME` paths."""
         return any(each.slot == slot and each.volumes for each in self.containers)
+
+    def may_block_port_switch(self, slot: str, workload: Workload) -> bool:
+        """Return whether a replica may have to stop before ``workload`` can have its ports."""
+        if not self.is_complete:
+            return bool(workload.order and workload.ports)
+        held = (port for each in self.containers if each.slot == slot for port in each.ports)
+        return slot in self.with_podman_ports and ports.any_conflict(held, workload.ports)
 
     def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""

@@ -66,6 +66,9 @@ class ConnectionCleaner:
         old_table = self._table
         if gone := {e for e in before.live.keys() - backends.live.keys() if ":" not in e}:
             self.close_connections_to(gone, backends)
+        for address in sorted(before.superseded - backends.live.keys()):
+            # A reply after the switch opens a flow that can capture the caller's datagrams.
+            delete(*(UDP_IPV6 if ":" in address else UDP_IPV4), "--orig-src", address)
         for address in sorted(stale_connections.abandoned_addresses(before, backends)):
             # The caller's next SYN can then go to another replica, or be refused.
             delete("--proto", "tcp", "--state", "SYN_SENT", "--reply-src", address)
@@ -112,6 +115,15 @@ def delete(*filters: str) -> None:
 def list_connections_to(address: str) -> list[Connection]:
     """Return the established TCP connections whose callers dialled this address."""
     return list(_list((*ESTABLISHED_TCP, "--orig-dst", address)))
+
+
+def has_callers(address: str) -> bool:
+    """Return whether a local container has an incoming TCP connection, over IPv4 or IPv6."""
+    established = ("--proto", "tcp", "--state", "ESTABLISHED")
+    return any(
+        any(_list(("--family", family, *established, "--reply-src", backend)))
+        for family, backend in (("ipv4", address), ("ipv6", veth.ipv6_address(address)))
+    )
 
 
 def _list(filters: tuple[str, ...]) -> Iterator[Connection]:

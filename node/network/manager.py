@@ -46,6 +46,11 @@ PORT_FREE_TIMEOUT = 2.0
 PORT_POLL_INTERVAL = 0.1
 DRAIN_DELAY = 0.2
 """Seconds between telling other devices that a container will stop, and stopping it."""
+SWITCH_DELAY = 2.0
+"""Seconds in which even busy devices switch to the new container of a start-first workload."""
+IN_FLIGHT_TIMEOUT = 3.0
+"""Further seconds to wait for the old container's connections to end."""
+IN_FLIGHT_POLL_INTERVAL = 0.5
 VETH_RECHECK_DELAY = 1.0
 """Seconds before a container with a missing veth pair is checked again."""
 GRACE_RECHECK_DELAY = 2.0
@@ -172,15 +177,33 @@ class NetworkManager:
     async def drain(self, container: str) -> None:
         """Stop sending new connections to a container that is about to stop.
 
-        Waits briefly, so that the other devices learn of the change by gossip.
+        Waits briefly, so that the other devices learn of the change by gossip. If the replica of a
+        start-first workload has another backend, requests in flight get time to finish too.
         """
         endpoint = self._endpoint(self._name_of(container))
-        if endpoint is None or not self._has_remote_callers(endpoint):
+        if endpoint is None:
+            return
+        has_remote_callers = self._has_remote_callers(endpoint)
+        if not (has_remote_callers or endpoint.ports):
             return
         self._draining |= {endpoint.name}
         with suppress(EdgeError):  # the container is stopped anyway
-            await self._refresh(is_fresh=False)
-            await asyncio.sleep(DRAIN_DELAY)
+            if self._has_successor(endpoint):
+                await self._refresh(is_fresh=False)
+                await asyncio.sleep(SWITCH_DELAY if has_remote_callers else DRAIN_DELAY)
+                await _wait_for_callers(endpoint)
+            elif has_remote_callers:
+                await self._refresh(is_fresh=False)
+                await asyncio.sleep(DRAIN_DELAY)
+
+    def _has_successor(self, endpoint: ContainerEndpoint) -> bool:
+        """Return whether another container serves this replica of a start-first workload."""
+        name = f"{endpoint.deployment}/{endpoint.workload}"
+        workload = policy.find_workload(self._agent.ledger.deployments, name)
+        if not (endpoint.address and workload and workload.order == "start-first"):
+            return False
+        others = self._agent.observed.backends - self._draining
+        return any(e.slot == endpoint.slot and e.name in others for e in self._veths.endpoints)
 
     def cancel_drain(self, container: str) -> None:
         """Send connections to a drained container again, if it is still running."""
@@ -426,6 +449,15 @@ class NetworkManager:
         for key in sorted(callers - cache.keys()):
             cache[key] = self._names.reachable_names(*key)
         return {key: cache[key] for key in callers}
+
+
+async def _wait_for_callers(endpoint: ContainerEndpoint) -> None:
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + IN_FLIGHT_TIMEOUT
+    while await asyncio.to_thread(conntrack.has_callers, endpoint.address):
+        if clock() > deadline:
+            return
+        await asyncio.sleep(IN_FLIGHT_POLL_INTERVAL)
 
 
 async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:

@@ -10,11 +10,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 
 from edge.model import Port, Serve
+from edge.placement.ports import any_conflict
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
-from node.network import peers
+from node.network import peers, target_ports
 from node.network.peers import RemoteReplica
+from node.network.target_ports import OuterPort, TargetPorts
 
 TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
@@ -65,7 +67,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     endpoints: Collection[ContainerEndpoint] = ()
     """The addresses and ports of this device's containers, running or not."""
     published: Collection[ContainerEndpoint] = ()
-    """Containers whose ports are published, in order of precedence."""
+    """Containers whose ports are published, in order of precedence; a replica's backend wins."""
     healthy: Collection[str] = ()
     """Names of the containers that may get new connections."""
     allowed: AllowedServices = field(default_factory=dict)
@@ -88,6 +90,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The replicas on other devices."""
     process_ids: Mapping[str, bytes] = field(default_factory=dict)
     """Address of a remote container → an ID that changes each time the container starts."""
+    remote_targets: Mapping[str, TargetPorts] = field(default_factory=dict)
+    """Address of a remote container → the ports that it listens on."""
     has_all_remotes: bool = True
     """False while a daemon that has just started may not have heard from all other devices."""
     site_ports: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
@@ -117,12 +121,14 @@ def build_table(state: NetworkState) -> NftTable:
 def _entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the entries of the whole table."""
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
+    serving = {each.slot: each.ports for each in state.published if each.name in state.healthy}
     for endpoint in state.published:
         is_unhealthy = endpoint.name not in state.healthy
         has_others = bool(remote.get(endpoint.workload_key))
         if endpoint.address and not (is_unhealthy and has_others):
             for port in endpoint.ports:
-                yield from _published(endpoint, port)
+                if not (is_unhealthy and any_conflict([port], serving.get(endpoint.slot, ()))):
+                    yield from _published(endpoint, port)
     for endpoint in state.endpoints:
         if endpoint.address:
             yield from _container_entries(endpoint, state)
@@ -139,6 +145,7 @@ def _load_balancing(
     state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
 ) -> Iterator[SetEntry]:
     """Yield the backends of services and of site-wide ingress ports."""
+    targets = {**state.remote_targets, **local_targets(state)}
     for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
         addresses = _backends(service, state)
@@ -148,20 +155,35 @@ def _load_balancing(
             yield from _buckets("replicas_any", service.address, addresses)
         for served in service.serves:
             key = _destination(service.address, served)
-            backends = [f"{each} . {served.port}" for each in addresses]
+            outer = OuterPort(
+                is_site_wide=False, is_udp=served.protocol == "udp", number=served.port
+            )
+            backends = [f"{e} . {targets.get(e, {}).get(outer, served.port)}" for e in addresses]
             if (served.port, served.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _function_backends(service, state)
             yield from _buckets("replicas", key, backends)
     for workload, addresses in remote.items():
         for port in state.site_ports[workload]:
             key = f"{port.protocol} . {port.host}"
-            targets = addresses or _offline_backends(_remotes(workload, state), state)
-            backends = [f"{each} . {port.container}" for each in targets]
+            outer = OuterPort(is_site_wide=True, is_udp=port.protocol == "udp", number=port.host)
+            chosen = addresses or _offline_backends(_remotes(workload, state), state)
+            backends = [f"{e} . {targets.get(e, {}).get(outer, port.container)}" for e in chosen]
             if (port.container, port.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _remote_listeners(workload, state)
             if backends:
                 yield "shared", key, ""
                 yield from _buckets("shared_to", key, backends)
+
+
+def local_targets(state: NetworkState) -> dict[str, TargetPorts]:
+    """Return the target ports of this device's containers, by address."""
+    return {
+        each.address: target_ports.container_targets(
+            each, is_site_wide=each.workload_key in state.site_ports
+        )
+        for each in state.endpoints
+        if each.address
+    }
 
 
 def _device_entries(state: NetworkState) -> Iterator[SetEntry]:
@@ -239,11 +261,23 @@ def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterat
         yield "may_enter_any", endpoint.address, ""
         if key in state.open_to_devices:
             yield "devices_may_enter_any", endpoint.address, ""
-    for served in state.served.get(key, ()):
+    for served in _listening_ports(endpoint, state):
         element = _destination(endpoint.address, served)
         yield "may_enter", element, ""
         if key in state.open_to_devices:
             yield "devices_may_enter", element, ""
+
+
+def _listening_ports(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[Serve]:
+    """Yield the container's ports behind its workload's service ports and site-wide ports."""
+    mapped = {(each.host, each.protocol): each.container for each in endpoint.service_ports}
+    for served in state.served.get(endpoint.workload_key, ()):
+        target = mapped.get((served.port, served.protocol), served.port)
+        yield Serve(port=target, protocol=served.protocol)
+    site_wide = {(e.host, e.protocol) for e in state.site_ports.get(endpoint.workload_key, ())}
+    for port in endpoint.ports:
+        if (port.host, port.protocol) in site_wide:
+            yield Serve(port=port.container, protocol=port.protocol)
 
 
 def _backends(service: Service, state: NetworkState) -> list[str]:

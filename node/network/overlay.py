@@ -18,7 +18,7 @@ from netmesh.view import MeshView, Peer
 from node.containers.network.veth import ContainerEndpoint
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import gateways, peers, wireguard
+from node.network import gateways, nft_table, peers, target_ports, wireguard
 from node.network.dns.lookup import CachedDnsLookup
 from node.network.nft_table import NetworkState
 from node.network.peers import TunnelPeer
@@ -148,6 +148,7 @@ class OverlayNetwork:
             number=number,
             remotes=remotes,
             process_ids=peers.remote_process_ids(numbers, view),
+            remote_targets=target_ports.remote_targets(numbers, view),
             has_all_remotes=self._has_all_remotes,
             site_ports=free,
             remote_services=routes.remote_services,
@@ -281,9 +282,12 @@ class OverlayNetwork:
         announcements = dict[str, bytes]()
         before = self._announced or {}
         if is_known:  # process IDs first, so that peers reset no connection to a new process
-            called = (e for e in state.published if e.workload_key in state.served)
+            called = [e for e in state.published if e.workload_key in state.served]
             keys = {e.address: process_keys[e.address] for e in called if e.address in process_keys}
-            announcements = peers.encode_process_ids(keys) | replica_announcements(state)
+            announcements = peers.encode_process_ids(keys)
+            targets = nft_table.local_targets(state)
+            announcements |= target_ports.encode_targets(targets, (e.address for e in called))
+            announcements |= replica_announcements(state)
         for key in before.keys() - announcements.keys():
             self._mesh.withdraw(key)
         for key, body in announcements.items():

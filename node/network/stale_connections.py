@@ -42,6 +42,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """The live addresses on devices that do not respond at the moment."""
     last_resorts: frozenset[str] = frozenset()
     """The offline addresses that may still get new connections."""
+    superseded: frozenset[str] = frozenset()
+    """The live addresses whose replica is served by another container. UDP flows leave them."""
     is_complete: bool = False
     """False after the daemon starts, until the other devices have announced their replicas."""
     draining_dns_ports: frozenset[int] = frozenset()
@@ -79,9 +81,21 @@ def current_backends(state: NetworkState, before: Backends) -> Backends:
         live=live,
         offline=frozenset(offline),
         last_resorts=frozenset(each.last_resort for each in state.remotes if each.last_resort),
+        superseded=frozenset(_superseded_addresses(state)),
         is_complete=state.has_all_remotes,
         draining_dns_ports=state.draining_dns_ports,
     )
+
+
+def _superseded_addresses(state: NetworkState) -> Iterator[str]:
+    served = {each.slot for each in state.published if each.name in state.healthy}
+    for endpoint in state.published:
+        if endpoint.address and endpoint.slot in served and endpoint.name not in state.healthy:
+            yield endpoint.address
+            yield veth.ipv6_address(endpoint.address)
+    for replica in state.remotes:
+        if replica.address and not replica.function_endpoint:
+            yield from replica.draining
 
 
 def restarted_addresses(before: Backends, now: Backends) -> frozenset[str]:
@@ -142,7 +156,8 @@ def is_misdirected(
     is_unknown = not backends.is_complete and not flow.backend.startswith(veth.SUBNET)
     if is_forwarded and flow.backend.startswith(CONTAINER_PREFIX) and is_unknown:
         is_running = flow.backend not in backends.offline
-    if is_forwarded and is_running and flow.backend != nft_table.LOOPBACK:
+    is_serving = is_running and flow.backend not in backends.superseded
+    if is_forwarded and is_serving and flow.backend != nft_table.LOOPBACK:
         return False
     targets = set(filter(None, _udp_targets(flow, table)))
     if not targets or f"{flow.backend} . {flow.backend_port}" in targets:

@@ -288,6 +288,7 @@ class ReconcilerCore(Struct, kw_only=True):
             busy=self.in_flight.unsettled_replicas,
             statuses=self.statuses,
             backends=plan.backends,
+            with_podman_ports=self.snapshot.with_podman_ports,
             failed_runs=self.runs.failed_runs(),
             is_complete=True,
         )

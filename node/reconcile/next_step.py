@@ -60,6 +60,7 @@ RELOAD_GRACE = 3.0
 After a daemon restart, even a long-running process has yet to pass its first health check.
 """
 RELOAD_RESTART_REASON = "its files changed while it was starting"
+PODMAN_PORT_REASON = "updating stop-first: containers on Podman's network cannot share a port"
 
 
 Actions = tuple[Action, ...]
@@ -78,6 +79,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """Running containers of other replicas, which may hold a port that it needs."""
     leaving: frozenset[str] = frozenset()
     """The IDs of all containers on the device that this reconcile pass will remove."""
+    is_port_switch_blocked: bool = False
+    """Whether an old container must stop first, to free its port on Podman's network."""
     has_image: bool = True
     secret_digests: Mapping[str, str] = field(default_factory=dict)
     """Container name → digest of the secrets currently written for that container."""
@@ -116,7 +119,7 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     @property
     def old_serving_container(self) -> Container | None:
         """Return the older container that serves until the new one is healthy."""
-        if not self.replica.starts_first:
+        if not self.replica.starts_first or self.is_port_switch_blocked:
             return None
         running = (e for e in self.others if e.is_running and e.version < self.replica.version)
         older = [each for each in running if not self._hands_over_volumes(each)]
@@ -410,6 +413,8 @@ def _create_actions(
 def _start_reason(inputs: ReplicaStepInput) -> str:
     if inputs.record.problem:
         return inputs.record.problem
+    if inputs.replica.starts_first and inputs.is_port_switch_blocked:
+        return PODMAN_PORT_REASON
     if any(each.version != inputs.replica.version for each in inputs.others):
         return f"updating to revision {inputs.replica.version}"
     if inputs.others:

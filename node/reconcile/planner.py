@@ -23,8 +23,9 @@ from msgspec.structs import replace
 
 from edge import conditions, disk_space
 from edge.disk_space import FreeSpace
-from edge.model import ReplicaStatus
+from edge.model import Port, ReplicaStatus
 from edge.names import Slot
+from edge.placement import ports
 from node.containers import container_spec
 from node.containers.actions import Action, Create, WipeSecrets, required_pulls
 from node.containers.container_spec import HostSettings
@@ -372,7 +373,14 @@ class _Planner:
 
     def _needs_own_container(self, blue: Replica, newer: Replica | None) -> bool:
         """Return whether the old side of a blue-green rollout needs a container of its own."""
-        return newer is not None and self._identity(blue) != self._identity(newer)
+        if newer is None or self._blocks_port_switch(newer, blue.workload.ports):
+            return False
+        return self._identity(blue) != self._identity(newer)
+
+    def _blocks_port_switch(self, replica: Replica, old_ports: Iterable[Port]) -> bool:
+        """Return whether Podman's network keeps a replica from sharing an old container's port."""
+        has_podman_ports = replica.slot in self.observed.snapshot.with_podman_ports
+        return has_podman_ports and ports.any_conflict(replica.workload.ports, old_ports)
 
     def _identity(self, replica: Replica) -> tuple[str, str]:
         """Return the spec hash and image ID that a replica's container must have."""
@@ -401,6 +409,7 @@ class _Planner:
         process_key = current.process_key if current else ""
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
+        old_ports = (port for each in others for port in each.ports)
         return ReplicaStepInput(
             replica=replica,
             host=self.host,
@@ -408,6 +417,7 @@ class _Planner:
             others=tuple(sorted(others, key=lambda each: each.name)),
             neighbours=tuple(e for e in containers if e.is_running and e.slot != replica.slot),
             leaving=self.leaving,
+            is_port_switch_blocked=self._blocks_port_switch(replica, old_ports),
             has_image=self._missing_image(replica) is None,
             secret_digests=self.observed.secret_digests,
             storage_violation=violations.get(current.id, "") if current else "",

@@ -121,14 +121,14 @@ def startup_config(body: bytes) -> OciStartupConfig:
 
 def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
     """Add an image's `EXPOSE` ports to a workload's service ports, up to the limit of 128."""
-    ports = dict.fromkeys(known)
+    ports = {replace(each, target=0): each for each in known}
     for name in names:
         number, _, protocol = name.partition("/")
         if number.isdecimal() and 1 <= int(number) <= PORT_MAX:
             port = Serve(port=int(number))
             port = replace(port, protocol="udp") if protocol == "udp" else port
-            ports[port] = None
-    return tuple(ports)[:MAX_SERVICE_PORTS]
+            ports.setdefault(port, port)
+    return tuple(ports.values())[:MAX_SERVICE_PORTS]
 
 
 def declared_volume_paths(body: bytes) -> tuple[str, ...]:

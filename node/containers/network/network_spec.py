@@ -63,6 +63,8 @@ def build_network_fields(
     address = attachment.endpoint.address
     ports = veth.encode_ports_label(container_ports(workload))
     fields["labels"] |= {ADDRESS_LABEL: address, PORTS_LABEL: ports}
+    if mapped := attachment.endpoint.service_ports:
+        fields["labels"][veth.SERVICE_PORTS_LABEL] = veth.encode_ports_label(mapped)
     fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface
     fields["annotations"] = {ADDRESS_LABEL: address}
     return network | fields

@@ -15,12 +15,13 @@ from edge.errors import ConfigError
 from edge.install import oci_hook
 from edge.model import Port
 from edge.names import DeploymentName, Slot, WorkloadName
-from edge.placement.ports import container_ports
+from edge.placement.ports import container_ports, mapped_service_ports
 from node.containers.replica import Replica
 
 ADDRESS_LABEL = oci_hook.CONTAINER_IP_ANNOTATION
 """The label with a container's IP address. As an annotation, it triggers the veth OCI hook."""
 PORTS_LABEL = "tutti.ports"
+SERVICE_PORTS_LABEL = "tutti.serves"
 NAME_LABEL = "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
 """Prefixes of container addresses. LANs, VPNs and mobile networks do not use 240.0.0.0/4."""
@@ -42,6 +43,8 @@ class ContainerEndpoint(Struct, frozen=True, kw_only=True):
     workload: WorkloadName
     host_name: str = ""
     ports: tuple[Port, ...] = ()
+    service_ports: tuple[Port, ...] = ()
+    """See `Container.service_ports`."""
 
     @property
     def workload_key(self) -> tuple[str, str]:
@@ -82,6 +85,7 @@ class AddressAllocator(Struct):
             workload=WorkloadName(replica.workload.name),
             host_name=host_name,
             ports=container_ports(replica.workload),
+            service_ports=mapped_service_ports(replica.workload),
         )
         return endpoint
 

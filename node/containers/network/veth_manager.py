@@ -45,6 +45,11 @@ class VethManager:
         for name in gone:
             _remove(self.folder / name)
 
+    def replicas_with_podman_ports(self, containers: Iterable[Container]) -> frozenset[str]:
+        """Return the replicas whose present or next container has its ports bound by Podman."""
+        is_usable = self.is_ready and not self.is_blocked
+        return frozenset(e.slot for e in containers if e.ports and not (e.address and is_usable))
+
     def attach(self, replica: Replica, name: str) -> VethAttachment | None:
         """Allocate a new container's veth address and files; None if it gets no veth.
 
@@ -106,4 +111,5 @@ def _endpoint(container: Container) -> ContainerEndpoint:
         workload=container.workload,
         host_name=container.host_name,
         ports=container.ports,
+        service_ports=container.service_ports,
     )

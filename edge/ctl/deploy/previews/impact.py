@@ -52,12 +52,12 @@ def update_order(
         return UpdateOrder(order="stop-first", why="the manifest has no [rollout] table")
     if clash := order.clash(workload, rollout):
         return UpdateOrder(order="stop-first", why=clash)
-    if image_volumes and order.stops_for_image_volumes(rollout):
+    if image_volumes and order.stops_for_image_volumes(rollout, workload.order):
         why = f"the old replica has data in {image_volumes[0]}, a VOLUME of its image"
         return UpdateOrder(order="stop-first", why=why)
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         return UpdateOrder(order="start-first", why="old and new replicas both run until promotion")
-    is_explicit = rollout.order == "start-first"
+    is_explicit = "start-first" in {workload.order, rollout.order}
     why = "set in the manifest" if is_explicit else "old and new replicas can run together"
     return UpdateOrder(order="start-first", why=why)
 
@@ -141,10 +141,13 @@ def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
 def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
-    remedy = 'use order = "stop-first", a rolling or canary strategy, and max_unavailable above 0'
-    if inputs.after.rollout and order.stops_for_image_volumes(inputs.after.rollout):
-        remedy = 'upgrade its devices to 0.4 or later, or use order = "stop-first"'
+    rollout = inputs.after.rollout
     for name in sorted(beside):
+        remedy = (
+            'use order = "stop-first", a rolling or canary strategy, and max_unavailable above 0'
+        )
+        if rollout and order.stops_for_image_volumes(rollout, inputs.new_workloads[name].order):
+            remedy = 'upgrade its devices to 0.4 or later, or use order = "stop-first"'
         old = inputs.old_image_volumes.get(name, ())
         if paths := [each for each in inputs.image_volumes.get(name, ()) if each in old]:
             yield (
@@ -290,6 +293,9 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             yield f"{prefix}: the old replica is never replaced, as max_unavailable is 0"
             continue
         serve = _serving(workload, placed[name], at_once)
+        is_stateless = not inputs.old_image_volumes.get(name)
+        if workload.health and is_stateless and order.stops_only_for_ports(workload):
+            serve += f'; for no downtime, give {name} order = "start-first"'
         yield f"{prefix}: each replica is down for about {_format_downtime(workload)}{serve}"
 
 

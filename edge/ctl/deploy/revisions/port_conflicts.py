@@ -1,7 +1,7 @@
 """Conflicts of host ports, between blue and green or across a site, and of service addresses.
 
 A workload that the new revision does not change keeps one container for both revisions,
-so it causes no conflict.
+so it causes no conflict. A start-first workload takes over its own ports at the promotion.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -33,8 +33,14 @@ def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenConfl
         previous = before.get(workload.name)
         if previous is not None and replacement.can_keep_container(previous, workload):
             continue
-        for port, other_port, holder in _overlaps(workload, old.workloads):
-            return BlueGreenConflict(workload.name, _message(port, other_port, holder, old.version))
+        # The old revision's order counts too, so that the update that added it can be undone.
+        takes_over = previous is not None and "start-first" in {workload.order, previous.order}
+        holders = (e for e in old.workloads if not (takes_over and e.name == workload.name))
+        for port, other_port, holder in _overlaps(workload, holders):
+            problem = _message(port, other_port, holder, old.version)
+            if holder == workload.name:
+                problem += f'; to switch the port at promotion, give {holder} order = "start-first"'
+            return BlueGreenConflict(workload.name, problem)
     return None
 
 
