@@ -33,6 +33,11 @@ class ImageOrigin(model.Value, frozen=True):
     digest: Digest
 
 
+def _is_strict_group(deployment: "Deployment") -> bool:
+    active = (each for each in deployment.workloads if each.replicas or each.every)
+    return deployment.together and any(each.failover == "strict" for each in active)
+
+
 class Deployment(Document, frozen=True, tag="deployment"):
     """One signed revision of a deployment, resolved from its manifest."""
 
@@ -51,7 +56,9 @@ class Deployment(Document, frozen=True, tag="deployment"):
     """The revision to roll back to; 0 for none."""
     set: Annotated[Short, Since(7)] = ""
     """The name of the manifest folder (`edgectl apply`) that the deployment belongs to."""
-    together: Annotated[bool, Since(8)] = False
+    together: Annotated[
+        bool, Since(8), Since(12, called="strict failover of a group", when=_is_strict_group)
+    ] = False
     """Whether all of the deployment's workloads run on one device and move together."""
     temporary: Annotated[bool, Since(11, called="--watch")] = False
     """Whether `deploy --watch` signed the revision; hubs and devices keep little of these."""

@@ -192,10 +192,6 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
     active = [(each.template, top.at("workload", each.name)) for each in drafts]
     active = [(each, at) for each, at in active if slot_kinds.is_active(each)]
     for index, (workload, place) in enumerate(active):
-        if workload.failover == "strict":
-            problem = 'cannot use failover = "strict" with `together`: leases are per workload'
-            advice = 'write failover = "available" or "none", or remove `together`'
-            raise place.at("failover").error(f"{problem}; {advice}")
         if workload.scale:
             problem = "cannot autoscale while all replicas share one device"
             advice = "write a fixed number of replicas, or remove `together`"
@@ -220,6 +216,9 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
             has = scalars.quote_value(first_value)
             wants = scalars.quote_value(other_value)
             return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
+    if first.lease != other.lease:
+        leases = f"{other.lease:g}s, where {first.name} has {first.lease:g}s"
+        return "lease", f"cannot have a lease of {leases}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
         return "sites", f"cannot run at other sites than {first.name}"
     for key, value in other.require.items():

@@ -410,7 +410,10 @@ def _fenced_slots(
             continue
         if why := fencing.fencing_wait_reason(fences, slot, owner.node, node, term=owner.term):
             waiting[slot] = (node, why)
-    return waiting
+    if not waiting:
+        return waiting
+    arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
+    return colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
 
 
 def _replicas_by_node(

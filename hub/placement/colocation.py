@@ -88,6 +88,23 @@ def include_colocated_in_failover(
     return result
 
 
+def include_colocated_in_fencing(
+    deployments: Mapping[str, Deployment],
+    arriving: Mapping[Slot, NodeName],
+    waiting: Mapping[Slot, tuple[NodeName, str]],
+) -> dict[Slot, tuple[NodeName, str]]:
+    """Extend the wait of an at-most-once replica to the replicas that move or start with it.
+
+    A device that is assigned one member would consider itself the owner of the whole group.
+    """
+    result = dict(waiting)
+    for slots in _groups(deployments, arriving):
+        if reasons := [waiting[slot][1] for slot in slots if slot in waiting]:
+            for slot in slots:
+                result.setdefault(slot, (arriving[slot], reasons[0]))
+    return result
+
+
 def _groups(deployments: Mapping[str, Deployment], slots: Iterable[Slot]) -> Iterator[list[Slot]]:
     """Yield the replica IDs of each group that must run on the same device."""
     names = {name for name, each in deployments.items() if each.together}

@@ -2,6 +2,7 @@
 
 A failover step considers only the first replica, so that two neighbours cannot end up with parts of
 a group. The other replicas copy its owner, takeover counter, wait reasons and ownership claims.
+Only leases are held for each replica (`node.lease.groups`).
 """
 
 from collections.abc import Callable, Mapping
@@ -9,14 +10,14 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from edge.names import Slot
+from edge.names import Slot, deployment_of
 from edge.placement import colocation
 from netmesh.view import MeshView
-from node.desired.site_config import MovableReplica
 from node.failover import conflicts
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, ReplicaOwner
 from node.failover.state_machine import FailoverStateMachine
+from node.lease.groups import LeaseGroup
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
 """Groups of replicas that must share a device, each keyed by its first replica's ID."""
@@ -27,7 +28,7 @@ def run_grouped_failover(
     failover: FailoverStateMachine, inputs: FailoverInput, now: float
 ) -> FailoverOutcome:
     """Run the failover state machine once, treating co-located replicas as one replica."""
-    groups = find_colocation_groups(inputs.movable)
+    groups = find_colocation_groups(inputs)
     if not groups:
         return failover.step(inputs, now)
     ownership = failover.ownership
@@ -37,8 +38,6 @@ def run_grouped_failover(
     for slots in groups.values():
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
-    if inputs.has_plan:  # any member may return to a `strict` revision, and ask for its lease
-        failover.voter.planned = frozenset(inputs.planned)
     for first, slots in groups.items():
         if owner := ownership.owners.get(first):
             ownership.owners.update(dict.fromkeys(slots, owner))
@@ -48,17 +47,21 @@ def run_grouped_failover(
     return copy_result_to_group_members(outcome, inputs, groups, ownership)
 
 
-def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot, tuple[Slot, ...]]:
-    """Return the groups of replicas that must share a device, keyed by their first replica."""
-    groups: dict[Slot, tuple[Slot, ...]] = {}
-    # A replica that still runs a `strict` revision follows its own lease.
-    strict = {slot for slot, entry in movable.items() if entry.is_strict}
-    for slot, entry in movable.items():
-        if entry.co_located:
-            members = colocation.colocated_replicas(entry.placement_request, slot)
-            slots = tuple(sorted(member for member, _ in members if member not in strict))
-            groups[slots[0]] = slots
-    return groups
+def find_colocation_groups(inputs: FailoverInput) -> dict[Slot, tuple[Slot, ...]]:
+    """Return the groups of replicas that must share a device, keyed by their first replica.
+
+    An update may change the failover mode. While any member is ``strict``, so is the first.
+    """
+
+    def rank(slot: Slot) -> tuple[bool, bool, Slot]:
+        is_strict = inputs.movable[slot].is_strict
+        return not is_strict, is_strict and slot not in inputs.planned, slot
+
+    groups: dict[tuple[str, str], list[Slot]] = {}
+    for slot in sorted((s for s, each in inputs.movable.items() if each.co_located), key=rank):
+        key = (deployment_of(slot), colocation.colocation_group_key(slot))
+        groups.setdefault(key, []).append(slot)
+    return {slots[0]: tuple(slots) for slots in groups.values()}
 
 
 def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None:
@@ -90,7 +93,23 @@ def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) 
         planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),
         versions=_collapse_to_highest(inputs.versions, groups, lambda each: each),
         assigned=_collapse_to_highest(inputs.assigned, groups, lambda each: each),
-        local=_only_first(inputs.local, groups) | combined,
+        local={**inputs.local, **combined},
+        lease_groups={
+            first: _lease_group(inputs, slots)
+            for first, slots in groups.items()
+            if inputs.movable[first].is_strict
+        },
+        planned_members=frozenset(inputs.planned),
+    )
+
+
+def _lease_group(inputs: FailoverInput, slots: tuple[Slot, ...]) -> LeaseGroup:
+    strict = tuple(slot for slot in slots if inputs.movable[slot].is_strict)
+    required = tuple(slot for slot in strict if slot in inputs.planned) or strict
+    return LeaseGroup(
+        required=required,
+        unplanned=tuple(slot for slot in strict if slot not in required),
+        running=frozenset(slot for slot in strict if inputs.local_state(slot).is_running),
     )
 
 
@@ -117,6 +136,7 @@ def copy_result_to_group_members(
         versions=ownership.last_revisions((*places, *standby), inputs.versions),
         ended=ownership.finished_runs(places),
         waits=_expand(outcome.waits, groups),
+        lapsed=frozenset(_expand(dict.fromkeys(outcome.lapsed), groups)),
         unschedulable=_expand(outcome.unschedulable, groups),
         standby=standby,
         claims=claims,

@@ -47,7 +47,7 @@ def find_takers(
     """
     owners = ownership.owner_device_ids()
     loads = takeover_order.loads_by_device(owners, inputs.movable)
-    groups = find_colocation_groups(inputs.movable).values()
+    groups = find_colocation_groups(inputs).values()
     skipped = inputs.held.union(*(slots[1:] for slots in groups))
     available = frozenset(candidates) - inputs.in_downtime
     takers = {}

@@ -12,6 +12,7 @@ from edge.placement import NodeView
 from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
 from node.failover.claims import OwnershipClaim
+from node.lease.groups import LeaseGroup
 from node.lease.protocol import Lease, LeaseMessage
 
 DOWNTIME_GOSSIP_KEY = "downtime"
@@ -81,6 +82,15 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The replicas whose data a neighbour has handed to this device."""
     copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
     """For replicated or moving data: the only devices that may take over, the best first."""
+    lease_groups: Mapping[Slot, LeaseGroup] = field(default_factory=dict)
+    """The at-most-once members of each co-located group, by the group's first replica."""
+    planned_members: frozenset[Slot] = frozenset()
+    """The replicas that `planned` had before its groups were reduced to their first replicas."""
+
+    def lease_group(self, slot: Slot) -> LeaseGroup:
+        """Return the leases that a replica depends on, if it is at-most-once."""
+        running = frozenset([slot] if self.local_state(slot).is_running else [])
+        return self.lease_groups.get(slot) or LeaseGroup(required=(slot,), running=running)
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""

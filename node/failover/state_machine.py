@@ -152,7 +152,8 @@ class FailoverStateMachine:
         strict = [each.workload.lease for each in inputs.movable.values() if each.is_strict]
         self.voter.longest_lease = max([self.voter.longest_lease, *strict])
         self.leasing.set_voters(inputs.voters, now)
-        self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
+        planned = inputs.planned_members or frozenset(inputs.planned)
+        self.voter.planned = planned if inputs.has_plan else None
         self.ownership.prune_removed_replicas({*inputs.movable, *inputs.assigned})
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
@@ -192,17 +193,24 @@ class FailoverStateMachine:
     ) -> list[FailoverEvent]:
         """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
-        for slot, owner in sorted(self.ownership.owners.items()):
-            denial = self.leasing.conflicting_holder(slot) if owner.device == self.me else None
-            if not denial or self.leasing.held_leases(now).get(slot):
-                continue  # a quorum backs this device, whatever one voter says
+        held = self.leasing.held_leases(now).keys()
+        groups = {slot: inputs.lease_group(slot) for slot in self._owned_slots(inputs)}
+        leased = frozenset(slot for slot, group in groups.items() if group.is_leased(held))
+        for slot, group in groups.items():
+            # A lease that a quorum has granted is held, whatever one voter says.
+            missing = [each for each in group.leases_to_request(held) if each not in held]
+            denial = self.leasing.conflicting_holder(*missing)
+            if not denial:
+                continue
             device, term = denial
             if not self.ownership.is_plausible_term(slot, term):
                 continue
+            owner = self.ownership.owners[slot]
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
             is_successor = is_higher and self._has_claim(inputs, slot, device)
-            if is_successor or self._is_reclaimed(inputs, slot, device, now):
+            is_lost = is_successor or self._is_reclaimed(inputs, slot, device, now)
+            if is_lost and slot not in leased:
                 self.ownership.update_owner(slot, device, max(term, owner.term + 1))
                 text = f"{inputs.peer_name(device)} holds the lease"
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
@@ -215,7 +223,7 @@ class FailoverStateMachine:
             snapshot=inputs,
             claimed=claimed,
             now=now,
-            leased=frozenset(self.leasing.held_leases(now)),
+            leased=leased,
         )
         return events + resolver.resolve()
 
@@ -338,18 +346,29 @@ class FailoverStateMachine:
         self, inputs: FailoverInput, now: float
     ) -> tuple[list[OutgoingLeaseMessage], dict[Slot, str]]:
         """Acquire and renew the leases of this device's at-most-once (``strict``) replicas."""
-        strict = self._strict_slots(inputs)
-        wanted = {}
-        for slot in strict:
+        groups = {slot: inputs.lease_group(slot) for slot in self._strict_slots(inputs)}
+        held = self.leasing.held_leases(now).keys()
+        running = (slot for slot, local in inputs.local.items() if local.is_running)
+        in_use = {each for slot in running for each in inputs.lease_group(slot).members}
+        wanted: dict[Slot, DesiredLease] = {}
+        for slot, group in groups.items():
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
                 term = self.ownership.current_term(slot)
                 lease = inputs.movable[slot].workload.lease
-                wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
-        running = frozenset(slot for slot, local in inputs.local.items() if local.is_running)
-        messages = self.leasing.step(wanted, running, now)
-        held = self.leasing.held_leases(now)
-        waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
+                desired = DesiredLease(term=term, lease=lease, backoff=backoff)
+                wanted |= dict.fromkeys(group.leases_to_request(held), desired)
+                # The others expire instead: a new daemon may not have listed their containers yet.
+                in_use.update(group.members)
+        messages = self.leasing.step(wanted, frozenset(in_use), now)
+        if self.leasing.held_leases(now).keys() - held:  # this device's own vote is a majority
+            more, waits = self._step_leases(inputs, now)
+            return messages + more, waits
+        waits = {
+            slot: self.leasing.wait_reason(awaited, now)
+            for group in groups.values()
+            for slot, awaited in group.awaited_leases(self.leasing.held_leases(now).keys()).items()
+        }
         return messages, waits
 
     def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
@@ -364,11 +383,11 @@ class FailoverStateMachine:
         return order.index(self.me) if self.me in order else len(order)
 
     def _lapsed(self, inputs: FailoverInput, now: float) -> frozenset[Slot]:
-        held = self.leasing.held_leases(now)
+        held = self.leasing.held_leases(now).keys()
         return frozenset(
             slot
             for slot in self._strict_slots(inputs)
-            if (slot not in held or self._is_handed_over(inputs, slot))
+            if (not inputs.lease_group(slot).is_leased(held) or self._is_handed_over(inputs, slot))
             and inputs.local_state(slot).is_running
         )
 

@@ -120,16 +120,16 @@ class LeaseManager(Struct, kw_only=True):
         rounds = (each.open_round or each.failed_round for each in self.holders.values())
         return any(each.denied for each in rounds if each)
 
-    def conflicting_holder(self, slot: Slot) -> tuple[str, int] | None:
+    def conflicting_holder(self, *slots: Slot) -> tuple[str, int] | None:
         """Return the device and takeover counter that the quorum named when it denied a lease.
 
         This device itself is returned only if no other is named, which means that it lost its
         record of a takeover. Abstaining quorum members are ignored, because their information
         predates their reboot.
         """
-        holder = self.holders.get(slot)
-        current = holder.open_round or holder.failed_round if holder else None
-        denied = current.denied.values() if current else ()
+        holders = (self.holders[slot] for slot in slots if slot in self.holders)
+        rounds = (each.open_round or each.failed_round for each in holders)
+        denied = (denial for each in rounds if each for denial in each.denied.values())
         named = [each for each in denied if each.device and each.why in {"held", "older-term"}]
         best = max(named, key=lambda e: (e.device != self.me, e.term, e.device), default=None)
         return None if best is None else (best.device, best.term)

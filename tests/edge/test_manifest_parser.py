@@ -151,11 +151,10 @@ def test_rejects_workloads_that_cannot_be_colocated(
     assert fragment in error.problem
 
 
-def test_rejects_strict_failover_with_together() -> None:
-    """Leases are per workload, so the group might be split."""
+def test_members_of_a_strict_group_need_the_same_lease() -> None:
     strict = 'failover = "strict"'
-    error = refusal(TWO.format(strict, strict))
-    assert (error.path, error.line) == ("workload.db.failover", 7)
+    assert manifest.parse(TWO.format(strict, strict)).together
+    assert refusal(TWO.format(strict, f'{strict}\nlease = "20s"')).path == "workload.web.lease"
 
 
 def bound(text: str) -> manifest.Manifest:

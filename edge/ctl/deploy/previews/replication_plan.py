@@ -88,10 +88,9 @@ def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -
             f" about {every} of writes ({format_duration(settings.max_lag)} if the copy is behind)"
         )
     if workload.failover == "available":
-        advice = 'failover = "none"' if deployment.together else 'failover = "strict"'
         yield (
             "during a network split both devices may write, and one side's writes end up in a"
-            f" diverged volume; {advice} prevents this"
+            ' diverged volume; failover = "strict" prevents this'
         )
     yield NOT_A_BACKUP
 

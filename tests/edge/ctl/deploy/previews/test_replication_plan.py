@@ -61,8 +61,8 @@ def test_without_failover_it_names_the_promote_command():
     assert "edgectl volumes promote notes/data@NODE" in summary.text
 
 
-def test_strict_is_not_advised_where_it_is_refused():
-    assert "strict" not in str(preview(replicated(), UPLOADS, together=True).prospects)
+def test_strict_is_advised_for_a_group_too():
+    assert "strict" in str(preview(replicated(), UPLOADS, together=True).prospects)
 
 
 def test_replicated_volumes_are_not_said_to_stay_behind():
