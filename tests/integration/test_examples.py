@@ -73,13 +73,13 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
 @pytest.fixture(scope="module")
 def outage(lab: Lab) -> Outage:
     """Disconnect hub and broker during a blue-green rollout and a workflow's second step."""
-    for name in ("broker", "backup", "evening", "by-name", "shop"):
+    for name in ("broker", "backup", "evening", "by-name", "blue-green"):
         lab.edgectl("deploy", "--timeout", "2m", str(EXAMPLES / f"{name}.toml"))
     lab.edgectl("run", "evening/count", "--on", "n2")
     assert "day" in lab.edgectl("run", "notes/backup").stdout
-    second = (EXAMPLES / "shop.toml").read_text().replace(OLD, NEW)
-    output = lab.edgectl("deploy", "--timeout", "2m", lab.manifest("shop", second)).stderr
-    assert "`edgectl rollout promote shop` switches to it" in output
+    second = (EXAMPLES / "blue-green.toml").read_text().replace(OLD, NEW)
+    output = lab.edgectl("deploy", "--timeout", "2m", lab.manifest("page", second)).stderr
+    assert "`edgectl rollout promote page` switches to it" in output
     assert "next 02:00" in lab.edgectl("ps", "notes").stdout
     homes = {row["workload"]: row["node"] for row in lab.rows("ps")}
     press = homes["broker"]
@@ -97,7 +97,7 @@ def healed(lab: Lab, outage: Outage) -> None:
 
 
 def running(lab: Lab, node: str, name: str) -> list[str]:
-    """Return the containers of a workload, ``shop_web``, that run on a device."""
+    """Return the containers of a workload, ``page_web``, that run on a device."""
     return lab.run(node, f"podman ps -q --filter name={name}").split()
 
 
@@ -121,13 +121,13 @@ def write_zone(path: Path, ahead: int) -> None:
     path.write_bytes(b"TZif" + bytes(16) + counts + struct.pack(">l2x4s", ahead, b"LAB"))
 
 
-def shop_responses(lab: Lab) -> set[str]:
-    """Return the responses that the shop's containers get when they call it by name."""
+def page_responses(lab: Lab) -> set[str]:
+    """Return the responses that the page's containers get when they call it by name."""
     ask = "busybox timeout 20 wget -q -O - http://web:8080 || true"
     return {
         wait(partial(lab.run, node, f"podman exec {each} {ask}"), "an answer")
         for node in NODES
-        for each in running(lab, node, "shop_web")
+        for each in running(lab, node, "page_web")
     }
 
 
@@ -159,8 +159,8 @@ def test_pin_promotes_the_image_that_worked_in_staging(lab: Lab, tmp_path: Path)
 
 
 def test_old_set_serves_until_promotion(lab: Lab, outage: Outage) -> None:
-    assert sum(len(running(lab, node, "shop_web")) for node in NODES) == 2 * 2
-    assert shop_responses(lab) == {OLD}
+    assert sum(len(running(lab, node, "page_web")) for node in NODES) == 2 * 2
+    assert page_responses(lab) == {OLD}
 
 
 def test_workflow_finishes_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
@@ -230,10 +230,10 @@ def test_run_on_the_wrong_device_suggests_a_working_command(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("healed")
-def test_the_shop_switches_when_it_is_promoted(lab: Lab) -> None:
+def test_the_page_switches_when_it_is_promoted(lab: Lab) -> None:
     """The new set keeps serving when hub and broker are disconnected again."""
-    assert shop_responses(lab) == {OLD}
-    lab.edgectl("rollout", "promote", "shop", "--yes")
-    wait(lambda: shop_responses(lab) == {NEW}, "the new set to answer")
+    assert page_responses(lab) == {OLD}
+    lab.edgectl("rollout", "promote", "page", "--yes")
+    wait(lambda: page_responses(lab) == {NEW}, "the new set to answer")
     lab.cut_hub_and_broker()
-    assert shop_responses(lab) == {NEW}
+    assert page_responses(lab) == {NEW}
