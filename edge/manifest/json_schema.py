@@ -38,6 +38,7 @@ def manifest_schema() -> Schema:
             {**map_of(_workload()), "propertyNames": NAME, "minProperties": 1},
             "The workloads of the deployment, each in a [workload.NAME] table.",
         ),
+        "sites": Field(WORKLOAD_FIELDS["sites"].schema, "The default `sites` of all workloads."),
         "together": Field(BOOLEAN, "Run all workloads on the same device. Default: false."),
         "rollout": Field(
             _rollout(), "How a new revision replaces the old one. Default: all at once."

@@ -16,7 +16,7 @@ from edge.manifest import converters, fields, replication, rollout, scalars, val
 from edge.manifest.drafts import Draft, Manifest
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import Workload
-from edge.names import DeploymentName
+from edge.names import DeploymentName, site_patterns_overlap
 from edge.placement import ports, slot_kinds
 from edge.placement.substitution import NODE_LABEL
 from edge.units import KIB
@@ -28,6 +28,7 @@ TOP_LEVEL_KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
+    "sites": "",
     "values": "",
     "replicate": "write it in a workload; with `together` it covers all of them",
     "version": "revisions are numbered automatically; remove this key",
@@ -74,10 +75,11 @@ def _read_manifest(root: TomlTable) -> Manifest:
     tables = sorted(root.read_entries("workload", WORKLOADS_MAX), key=lambda table: table[0])
     if not tables:
         raise place.error("cannot deploy a manifest with no workload at all: add [workload.NAME]")
+    defaults = {"sites": list(root.read_list("sites", converters.parse_site_pattern))}
     drafts = [
         workloads.read_workload(
             fields.convert_or_raise_at(key, converters.parse_name, at),
-            TomlTable(content=fields.expect_table(value, at), place=at),
+            TomlTable(content={**defaults, **fields.expect_table(value, at)}, place=at),
             name,
         )
         for key, value, at in tables
@@ -196,6 +198,9 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
             problem = "cannot autoscale while all replicas share one device"
             advice = "write a fixed number of replicas, or remove `together`"
             raise place.at("replicas").error(f"{problem}: {advice}")
+        if workload.every and workload.replicas:
+            problem = "cannot spread replicas over a site while all of them share one device"
+            raise place.at("replicas").error(f"{problem}: remove `replicas` or `together`")
         if workload.replicas > 1 and workload.ports:
             problem = f"cannot publish a port {workload.replicas} times on one device"
             raise place.at("ports").error(f"{problem}; remove `together` or use one replica")
@@ -219,7 +224,8 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
     if first.lease != other.lease:
         leases = f"{other.lease:g}s, where {first.name} has {first.lease:g}s"
         return "lease", f"cannot have a lease of {leases}"
-    if first.sites and other.sites and not set(first.sites) & set(other.sites):
+    overlaps = (site_patterns_overlap(a, b) for a in first.sites for b in other.sites)
+    if first.sites and other.sites and not any(overlaps):
         return "sites", f"cannot run at other sites than {first.name}"
     for key, value in other.require.items():
         if first.require.get(key, value) != value:

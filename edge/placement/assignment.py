@@ -274,14 +274,14 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         beside = {
             slot: near
             for slot, nodes in group.slots.items()
-            if (near := {name: nodes[name] for name in sorted(hosts) if name in nodes})
+            if (near := {name: nodes[name] for name in sorted(hosts.intersection(nodes))})
         }
         alone = {s: nodes for s, nodes in group.slots.items() if s not in beside}
         tied = _Group(ask=_tied(ask), slots=beside)
         _keep_in_place(fleet, [tied])
         names = join_truncated(each.name for each in services)
         for slot in [slot for slot in beside if slot not in fleet.places]:
-            here = [fleet.places[each] for each in beside if each in fleet.places]
+            here = [fleet.places[e] for e in _siblings(group, slot) if e in fleet.places]
             fleet.settle(ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here))
             if slot not in fleet.places:
                 reasons = {
@@ -296,6 +296,14 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
                 reasons = dict.fromkeys(alone.pop(slot), why)
                 fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
         _place(fleet, [replace(group, slots=alone)])
+
+
+def _siblings(group: _Group, slot: Slot) -> list[Slot]:
+    """Return the replicas that are spread over the same devices as ``slot``, including itself."""
+    site, _ = site_and_number(slot)
+    if not site:
+        return list(group.slots)
+    return slot_kinds.site_slots(group.ask.deployment, group.ask.workload, site)
 
 
 def _is_new(fleet: _Fleet, group: _Group, slot: Slot) -> bool:
@@ -405,10 +413,9 @@ def _fill(fleet: _Fleet, group: _Group) -> None:
         case ".":
             _fill_among(fleet, group, list(group.slots), fleet.nodes, shared)
         case "~":
-            for site in dict.fromkeys(site_and_number(slot)[0] for slot in new):
-                slots = slot_kinds.site_slots(ask.deployment, ask.workload, site)
-                slots = [slot for slot in slots if slot in group.slots]
-                _fill_among(fleet, group, slots, group.slots[slots[0]], shared)
+            for slot in {site_and_number(each)[0]: each for each in new}.values():
+                slots = [each for each in _siblings(group, slot) if each in group.slots]
+                _fill_among(fleet, group, slots, group.slots[slot], shared)
         case _:
             for slot in new:
                 for name in group.slots[slot]:

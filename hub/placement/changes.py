@@ -79,7 +79,7 @@ def _rule(workload: Workload) -> str:
     labels = [f"{key}={value}" for key, value in sorted(workload.require.items())]
     if workload.every:
         among = f" with {', '.join(labels)}" if labels else ""
-        return f"one per site, fewest replicas among its devices{among}"
+        return f"{workload.replicas or 'one'} per site, fewest replicas among its devices{among}"
     limits = [*(f"site {site}" for site in sorted(workload.sites)), *labels]
     among = f" of {', '.join(limits)}" if limits else ""
     return f"fewest replicas among the devices{among}"

@@ -86,7 +86,7 @@ def declared_units(
     slots = [slot for slot in placed if is_one_unit and "@" not in slot]
     for workload in deployment.workloads:
         separator = slot_kinds.replica_id_separator(workload)
-        if separator == "~":
+        if separator == "~" and slot_kinds.count_per_site(workload) == 1:
             slots.append(site_slot(deployment.name, workload.name, site))
         elif separator == "." and slot_kinds.max_replicas(workload) <= 1:
             slots.append(numbered_slot(deployment.name, workload.name, 1))
@@ -95,7 +95,7 @@ def declared_units(
 
 def is_first_replica(unit: Unit) -> bool:
     """Return whether a unit's replicas are ones that can be replicated."""
-    return all(slot.endswith(".1") or "~" in slot for slot in unit.slots)
+    return all(slot.endswith(".1") or ("~" in slot and "." not in slot) for slot in unit.slots)
 
 
 def groups_alike(one: Deployment, other: Deployment) -> bool:

@@ -93,7 +93,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         table["run"].pop("http_private", None)
         table["run"] |= {} if workload.run.has_timeout else {"timeout": sections.NO_TIMEOUT_TEXT}
     published = dict.fromkeys((*workload.ports, *ports.http_trigger_host_ports(workload)))
-    if workload.every:
+    if workload.every and not workload.replicas:
         table.pop("replicas", None)
         if slot_kinds.is_per_device(workload):
             table.pop("failover", None)

@@ -38,7 +38,7 @@ from edge.documents import Deployment
 from edge.errors import ManifestError, TrustError
 from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
-from edge.names import deployment_of
+from edge.names import REPLICAS_PER_SITE_MAX, deployment_of
 from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
@@ -79,8 +79,9 @@ def scale(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Run N replicas of NAME until the next deploy.
 
-    NAME is a workload (shop/web), or a deployment that has only one. Scaling to 0 is the same as
-    `edgectl stop`. Exit codes are those of `edgectl deploy`.
+    NAME is a workload (shop/web), or a deployment that has only one. With every = "site", N is the
+    number at each site. Scaling to 0 is the same as `edgectl stop`.
+    Exit codes are those of `edgectl deploy`.
     """
     request = ScaleRequest(
         verb="scale",
@@ -225,6 +226,8 @@ def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
         request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
     for name in (each.name for each in changed.values() if each.replicate and each.replicas > 1):
         request.refuse(f"{name} sets `replicate`, which allows only one replica")
+    if any(each.every and each.replicas > REPLICAS_PER_SITE_MAX for each in changed.values()):
+        request.refuse(f"a site can have at most {REPLICAS_PER_SITE_MAX} replicas of a workload")
     after = replace(base, workloads=tuple(changed.get(e.name, e) for e in base.workloads))
     unmet = overrides.unmet_dependencies(after.workloads)
     for dependent, needed in sorted(unmet - overrides.unmet_dependencies(base.workloads)):
@@ -244,7 +247,7 @@ def _check_scalable(name: str, selected: Sequence[Workload], request: ScaleReque
         choices = join_truncated(f"{name}/{each.name}" for each in selected)
         request.refuse(f"it has several workloads; name one of {choices}")
     workload = overrides.start_workload(selected[0])
-    if workload.every or workload.scale:
+    if slot_kinds.is_per_device(workload) or workload.scale:
         why = "it has" if workload.every else "it is autoscaled from"
         request.refuse(
             f"{why} {overrides.describe_replicas(workload)}; change that in its manifest, "

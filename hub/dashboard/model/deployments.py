@@ -100,6 +100,8 @@ def _where(workload: Workload) -> str:
     sites = f" at {join_truncated(workload.sites)}" if workload.sites else ""
     if workload.every == "*":
         return f"every device{sites}"
+    if workload.every and workload.replicas:
+        return f"{workload.replicas} replicas per site{sites}"
     if workload.every:
         return f"every {workload.every.rpartition('=')[2] or workload.every}{sites}"
     if workload.scale:

@@ -24,6 +24,8 @@ def check_scope(fleet: Fleet, deployment: Deployment) -> None:
     for workload in deployment.workloads:
         if not authority.scope_covers_workload(scope, workload):
             problem = f"workload {workload.name!r} exceeds permission scope {scope.name!r}"
+            if scope.sites and any("*" in site for site in workload.sites):
+                problem += ", because a pattern also matches future sites"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:
         target = f" for scope {scope.name!r}" if fleet.requested_scope else ""

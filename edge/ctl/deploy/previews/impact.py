@@ -326,6 +326,8 @@ def _max_unavailable(plan: DeployPlan, rollout: Rollout | None, count: int) -> i
 
 
 def _serving(workload: Workload, placed: int, at_once: int) -> str:
+    if workload.every and workload.replicas:
+        return f", {at_once} of {placed} replicas at a time"
     if workload.every:
         what = "devices" if slot_kinds.is_per_device(workload) else "sites"
         return f", {at_once} of {placed} {what} at a time"

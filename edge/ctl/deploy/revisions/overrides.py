@@ -54,13 +54,15 @@ def start_workload(workload: Workload) -> Workload:
 
 
 def scale_workload(workload: Workload, count: int) -> Workload:
-    """Return the workload with a fixed number of replicas; 0 stops it."""
+    """Return the workload with a fixed number of replicas, in all or per site; 0 stops it."""
     if count == 0:
         return stop_workload(workload)
     original = without_overrides(workload)
+    if original.every:
+        count = slot_kinds.encode_count_per_site(count)
     if count == original.replicas:
         return original
-    saved = ReplicaSettings(replicas=original.replicas)
+    saved = ReplicaSettings(replicas=original.replicas, every=original.every)
     return control_labels.write_settings(replace(original, replicas=count), SCALED_LABEL, saved)
 
 
@@ -77,9 +79,9 @@ def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[
     for workload in workloads:
         copy = without_overrides(workload)
         source = by_name.get(workload.name)
-        is_scalable = not (copy.every or copy.scale or copy.replicate)
-        if source and control_labels.read_settings(source, SCALED_LABEL) and is_scalable:
-            copy = scale_workload(copy, start_workload(source).replicas)
+        saved = control_labels.read_settings(source, SCALED_LABEL) if source else None
+        if source and saved and saved.every == copy.every and not (copy.scale or copy.replicate):
+            copy = scale_workload(copy, start_workload(source).replicas or 1)
         should_stop = is_stopped(source) if source else is_all_stopped
         result.append(stop_workload(copy) if should_stop else copy)
     return tuple(result)
@@ -93,7 +95,7 @@ def has_replicas(deployment: Deployment) -> bool:
 def summarise_overrides(deployment: Deployment) -> str:
     """List a revision's overrides, such as ``db stopped, web scaled to 3``; "" if it has none."""
     return ", ".join(
-        f"{each.name} stopped" if is_stopped(each) else f"{each.name} scaled to {each.replicas}"
+        f"{each.name} stopped" if is_stopped(each) else f"{each.name} scaled to {_count(each)}"
         for each in deployment.workloads
         if describe_override(each)
     )
@@ -111,6 +113,8 @@ def describe_replicas(workload: Workload) -> str:
     """Describe a workload's replica settings, such as ``3 replicas`` or ``stopped``."""
     if is_stopped(workload):
         return "stopped"
+    if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
+        return f"{pluralise(slot_kinds.count_per_site(workload), 'replica')} at each site"
     if workload.every:
         return f'every = "{workload.every}"'
     if workload.scale:
@@ -123,7 +127,7 @@ def describe_override(workload: Workload) -> str:
     if is_stopped(workload):
         return "was stopped with `edgectl stop`"
     if control_labels.read_settings(workload, SCALED_LABEL) is not None:
-        return f"was scaled to {workload.replicas} with `edgectl scale`"
+        return f"was scaled to {_count(workload)} with `edgectl scale`"
     return ""
 
 
@@ -147,6 +151,12 @@ def unmet_dependencies(workloads: Sequence[Workload]) -> set[tuple[str, str]]:
         for need in map(dependencies.parse_dependency, workload.needs)
         if need.workload in inactive
     }
+
+
+def _count(workload: Workload) -> str:
+    if workload.every:
+        return f"{slot_kinds.count_per_site(workload)} at each site"
+    return str(workload.replicas)
 
 
 def _restore_settings(workload: Workload, label: str) -> Workload:

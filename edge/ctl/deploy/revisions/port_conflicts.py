@@ -11,7 +11,7 @@ from typing import NamedTuple
 from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Port, Workload
-from edge.names import SLOT
+from edge.names import SLOT, matches_site
 from edge.placement import ports
 from edge.rollout import replacement
 from edge.services import policy
@@ -72,7 +72,7 @@ def find_site_conflicts(
         if owner is not new:
             return
         for other, holder, its_sites in published[index + 1 :]:
-            common = own_sites & its_sites
+            common = _common_sites(own_sites, its_sites)
             if not common:
                 continue
             for port, _, _ in _overlaps(workload, [holder]):
@@ -82,6 +82,15 @@ def find_site_conflicts(
                     "can use the port; choose another host port"
                 )
                 yield SitePortConflict(other, problem)
+
+
+def _common_sites(first: set[str], second: set[str]) -> set[str]:
+    """Return the site names and patterns that two sets share, or that the other set's match."""
+    common = first & second
+    for patterns, sites in ((first, second), (second, first)):
+        for pattern in (each for each in patterns if "*" in each):
+            common.update(site for site in sites if matches_site([pattern], site))
+    return common
 
 
 def _overlaps(workload: Workload, others: Iterable[Workload]) -> Iterator[tuple[Port, Port, str]]:
