@@ -67,8 +67,8 @@ _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 
 def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft | None:
     """Return the ``[rollout]`` table, None if absent and not implied; raise `ManifestError`."""
-    if "rollout" not in root and not any(each.order for each in workloads):
-        if not any(each.site_needs for each in workloads):
+    if "rollout" not in root:
+        if not any(each.site_needs or each.order == "start-first" for each in workloads):
             return None
         root = TomlTable(content={"rollout": {}}, place=root.place)
     table = root.subtable("rollout", ROLLOUT_KEYS)

@@ -15,14 +15,17 @@ from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote import call_client, targets
+from edge.ctl.remote import call_client, job_fanout, job_results, targets
 from edge.errors import ConfigError
 from edge.model import MESSAGE_MAX
 from edge.names import deployment_of
 from edge.remote.bodies import RunJobRequest
 from edge.runs import history
 from edge.runs.history import JobRunRow
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, pluralise
+
+DEFAULT_PARALLEL = 10
+PARALLEL_MAX = 32
 
 
 @click.command()
@@ -47,16 +50,44 @@ from edge.text_utils import join_truncated
     is_flag=True,
     help="Treat JOB as the name of a failed run, and retry it with the same input.",
 )
+@click.option(
+    "--all",
+    "is_all",
+    is_flag=True,
+    help="Run every replica, such as one at each site, and list the results.",
+)
+@click.option(
+    "--parallel",
+    type=click.IntRange(1, PARALLEL_MAX),
+    metavar="N",
+    help=f"With --all: how many run at once (default: {DEFAULT_PARALLEL}).",
+)
 @global_options
-def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool) -> None:
+def run(
+    opts: GlobalOptions,
+    job: str,
+    node: str,
+    message: BinaryIO | None,
+    *,
+    again: bool,
+    is_all: bool,
+    parallel: int | None,
+) -> None:
     """Run JOB now and print its output; exit with 6 if it fails.
 
     JOB is a deployment, workload or replica that has `run` in its manifest, such as nightly/backup.
     Ctrl-C stops the output, but not the job.
     """
+    if is_all and (node or again):
+        raise click.UsageError("--all runs the job everywhere: omit --on and --again")
+    if parallel and not flags["is_all"]:
+        raise click.UsageError("--parallel needs --all")
     if again and message is not None:
         raise click.UsageError("--again reuses the input of the failed run: omit --in")
     payload = _read(message) if message is not None else None
+    if is_all:
+        _run_all(opts, job, payload, parallel or DEFAULT_PARALLEL)
+        return
     failed_run = ""
     if again:
         failed_run = job
@@ -79,6 +110,23 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
     if code:
         problem = f"{row.slot} on {row.node} failed with code {code}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
+
+
+def _run_all(opts: GlobalOptions, job: str, payload: bytes | None, parallel: int) -> None:
+    with open_fleet(opts.context) as fleet:
+        fanout = job_fanout.JobFanout(fleet, job_fanout.find_runs(fleet, job), payload)
+        replicas = pluralise(len(fanout.results), "replica")
+        terminal.print_message(f"running {replicas} of {job}, up to {parallel} at a time")
+        try:
+            fanout.run_all(parallel)
+        finally:
+            results = list(fanout.results.values())
+            rows = list(map(structs.asdict, results))
+            opts.print_result(rows, job_results.format_results(results))
+    if failed := [each.slot for each in results if each.outcome != "done"]:
+        problem = f"{len(failed)} of {replicas} did not succeed"
+        advice = f"to retry one: `edgectl run {failed[0]}`"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
 
 
 @click.command()

@@ -96,6 +96,11 @@ class DeviceStream:
         """Return whether the device cancelled the call, as its daemon does when it stops."""
         return self._end is not None and self._end.reason == "ended"
 
+    @property
+    def was_refused(self) -> bool:
+        """Return whether the device answered the call with an error."""
+        return self._end is not None and bool(self._end.reason) and not self.was_cancelled
+
     def send(self, content: bytes) -> None:
         """Send bytes when flow control allows; raise if the remote call has ended."""
         for chunk in channel.split_chunks(content):
