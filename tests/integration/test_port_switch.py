@@ -65,12 +65,11 @@ def lab(tmp_path_factory):
         yield lab
 
 
-def deploy(lab, tag, port, strategy="rolling", *, is_waiting=True):
+def deploy(lab, tag, port, strategy="rolling"):
     is_broken = tag == "bad"
     health = "nowhere" if is_broken else "healthz"
     path = lab.manifest("shop", SHOP.format(tag=tag, port=port, health=health, strategy=strategy))
-    options = () if is_waiting else ("--no-wait",)
-    lab.edgectl("deploy", path, "--yes", *options, code=ExitCode.ROLLOUT_FAILED if is_broken else 0)
+    lab.edgectl("deploy", path, "--yes", code=ExitCode.ROLLOUT_FAILED if is_broken else 0)
 
 
 class LanClient:
@@ -153,11 +152,11 @@ def test_no_request_fails_in_an_update_a_broken_update_or_a_promotion(lab):
     with client.expecting("2"):
         deploy(lab, "bad", 8003)
         wait_for_containers(lab, 1)
-    with client.expecting("2", "1"):
-        deploy(lab, "1", 8004, is_waiting=False)
+    with client.expecting("2", "1"), ThreadPoolExecutor() as pool:
+        update = pool.submit(deploy, lab, "1", 8004)
         wait(lambda: client.request(client.routes[0]) == "1", "the switch")
         restart_daemon(lab)
-        lab.edgectl("rollout", "watch", "shop", "--timeout", "90s")
+        update.result()
         wait_for_containers(lab, 1)
     with client.expecting("1"):
         deploy(lab, "2", 8005, "blue-green")

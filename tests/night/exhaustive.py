@@ -257,7 +257,7 @@ EXHAUSTIVE_PARTS = {
     "network-faults": Part(
         15,
         "broken network programs, clients during updates, and changed addresses",
-        integration("network_faults serving_container address_swap"),
+        integration("network_faults serving_container port_switch address_swap"),
         NETWORK,
     ),
     "connections": Part(

@@ -63,7 +63,7 @@ PARALLEL_MAX = 32
     help=f"With --all: how many run at once (default: {DEFAULT_PARALLEL}).",
 )
 @global_options
-def run(
+def run(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     job: str,
     node: str,
@@ -80,7 +80,7 @@ def run(
     """
     if is_all and (node or again):
         raise click.UsageError("--all runs the job everywhere: omit --on and --again")
-    if parallel and not flags["is_all"]:
+    if parallel and not is_all:
         raise click.UsageError("--parallel needs --all")
     if again and message is not None:
         raise click.UsageError("--again reuses the input of the failed run: omit --in")
