@@ -1,10 +1,11 @@
 """Describes a secret rotation: what it will do, and how far it has got."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
 from edge import secret_rotation as rules
+from edge import secret_values
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.text_utils import join_truncated, pluralise
@@ -41,7 +42,7 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
     def advice(self) -> str:
         names = {name for each in self.failed for name in rules.failed_secrets(each)}
         name = names.pop() if len(names) == 1 else f"{self.deployment}/NAME"
-        return f"edgectl secret set {name} --from-file FILE, with a working value"
+        return f"{secret_values.set_command(name)}, with a working value"
 
     @property
     def details(self) -> tuple[str, ...]:
@@ -73,6 +74,22 @@ def replicas_using(
     services = rules.services_with_secrets(deployment)
     users = {name for name, each in services.items() if secret in each.secrets}
     return [e for e in rows if e.deployment == deployment.name and e.workload in users and e.node]
+
+
+def replicas_using_values(
+    deployment: Deployment, names: set[str], rows: Iterable[ReplicaRow], sites: Mapping[str, str]
+) -> list[ReplicaRow]:
+    """Return those of a deployment's service replicas that use any of these values (full names).
+
+    ``sites`` maps each device to its site.
+    """
+    services = rules.services_with_secrets(deployment)
+
+    def values_of(row: ReplicaRow) -> frozenset[str]:
+        site = sites.get(row.node, "")
+        return secret_values.needed_values(row.deployment, [services[row.workload]], site, row.node)
+
+    return [row for row in rows if row.node and row.workload in services and names & values_of(row)]
 
 
 def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Iterator[str]:

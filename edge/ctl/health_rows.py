@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 
-from edge import rollout_status, tls
+from edge import rollout_status, secret_values, tls
 from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow, UnplacedRow
 from edge.api.upgrades import UpgradeProgress
@@ -19,7 +19,7 @@ from edge.documents import kinds
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.health import FleetRows
 from edge.placement import left_behind
-from edge.trust import Ledger, succession
+from edge.trust import succession
 
 MQTT_PORT = 8883
 
@@ -67,7 +67,7 @@ def collect_rows(fleet: Fleet) -> FleetRows:
         ),
         events=hub.last_events(),
         rejections=hub.get_rejection_counts(),
-        missing_secrets=_missing_secrets(ledger),
+        missing_secrets=_missing_secrets(devices),
         undelivered_secrets=_undelivered_secrets(devices),
         unapproved_devices=_unapproved_devices(devices),
         unverified_documents=frozenset(fleet.store.used_versions),
@@ -135,15 +135,15 @@ def _broker_problem(fleet: Fleet) -> str:
     return ""
 
 
-def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
+def _missing_secrets(holders: SecretEligibility) -> tuple[str, ...]:
+    ledger = holders.fleet.ledger
     missing = []
     for deployment in ledger.deployments.values():
-        for name in recipients.secret_names(deployment):
-            full = f"{deployment.name}/{name}"
-            versions = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
-            if not sealed.newest_secret_version(versions):
-                missing.append(full)
-    return tuple(missing)
+        needed = secret_values.fleet_wide_values(deployment.name, deployment.workloads)
+        for name in {name for workload in deployment.workloads for name in workload.secrets_per}:
+            needed.update(holders.recipients_by_value(deployment, name))
+        missing += [e for e in needed if not sealed.newest_in_scope(ledger, e, deployment.scope)]
+    return tuple(sorted(missing))
 
 
 def _undelivered_secrets(holders: SecretEligibility) -> dict[str, tuple[str, ...]]:
@@ -152,14 +152,13 @@ def _undelivered_secrets(holders: SecretEligibility) -> dict[str, tuple[str, ...
     unsealed: dict[str, tuple[str, ...]] = {}
     for deployment in holders.fleet.permitted_deployments():
         for name in recipients.secret_names(deployment):
-            full = f"{deployment.name}/{name}"
-            heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
-            devices = {each.id: each for each in holders.devices_receiving_secret(deployment, name)}
-            newest = sealed.newest_secret_version(heads)
-            lacking = sealed.recipients_missing_version(heads, newest, devices)
-            excluded = holders.devices_denied_secret(deployment, name, devices.values())
-            if lacking or excluded:
-                unsealed[full] = (*(devices[key].name for key in lacking), *excluded)
+            for full, needed in holders.recipients_by_value(deployment, name).items():
+                heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
+                devices = {each.id: each.name for each in needed.devices}
+                newest = sealed.newest_secret_version(heads)
+                lacking = sealed.recipients_missing_version(heads, newest, devices)
+                if lacking or needed.denied:
+                    unsealed[full] = (*(devices[key] for key in lacking), *needed.denied)
     return unsealed
 
 

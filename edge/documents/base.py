@@ -6,13 +6,22 @@ from typing import Annotated, Literal
 from msgspec import Meta, structs
 
 from edge import envelope, model
+from edge.model import Since
 from edge.names import KEY_SPELLING, Name
 
 Scheduling = Literal["active", "cordoned", "drained"]
 PEM_MAX = 16 * 1024
 Id = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}\Z")]
 Recipient = Annotated[str, Meta(pattern=rf"\A([a-z0-9-]{{1,63}}|operator:{KEY_SPELLING})\Z")]
-SecretName = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
+_SITE_VALUES = Since(12, text="~", called="secrets per site")
+_DEVICE_VALUES = Since(12, text="@", called="secrets per device")
+SecretName = Annotated[
+    str,
+    Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([~@][a-z0-9-]{1,63})?\Z"),
+    _SITE_VALUES,
+    _DEVICE_VALUES,
+]
+SecretNames = Annotated[tuple[SecretName, ...], Meta(max_length=1024), _SITE_VALUES, _DEVICE_VALUES]
 Parent = Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")]
 Box = Annotated[str, Meta(max_length=160 * 1024)]  # a 64 KiB secret, base64-encoded three times
 Ids = Annotated[tuple[Id, ...], Meta(max_length=10_000)]

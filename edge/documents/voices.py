@@ -5,7 +5,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from edge import model
-from edge.documents.base import Document, Id, SecretName, Subject
+from edge.documents.base import Document, Id, SecretNames, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
 from edge.model.replication import DataStatus
@@ -178,7 +178,7 @@ class SiteMember(model.Value, frozen=True):
     """
     reserved: model.Bytes = 0
     """Bytes of the device's memory reserved for replicas that never fail over."""
-    sealed: Annotated[tuple[SecretName, ...], Meta(max_length=1024)] = ()
+    sealed: SecretNames = ()
     """The secrets that this device can decrypt, for deployments that can fail over."""
     member_version: Counter = 1
     node_version: Counter = 0

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from edge import rotation_status
+from edge import rotation_status, secret_values
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
 from edge.text_utils import join_truncated
@@ -10,19 +10,18 @@ from edge.trust import Ledger
 
 
 def used_secrets(ledger: Ledger) -> set[str]:
-    """Return the full names of the secrets that the newest revisions use."""
+    """Return the full names of the fleet-wide secrets that the newest revisions use."""
     return {
-        f"{deployment.name}/{name}"
+        name
         for deployment in ledger.deployments.values()
-        for workload in deployment.workloads
-        for name in workload.secrets
+        for name in secret_values.fleet_wide_values(deployment.name, deployment.workloads)
     }
 
 
 def check_delivery(rows: FleetRows) -> Iterator[Problem]:
-    for name in rows.missing_secrets:
-        summary = f"secret {name} is used, but the hub has no value for it"
-        advice = f"edgectl secret set {name} --from-file FILE"
+    for (name, _), values in secret_values.group_by_secret(rows.missing_secrets).items():
+        summary = f"secret {join_truncated(values)} is used, but the hub has no value for it"
+        advice = secret_values.set_command(*values)
         yield Problem(Kind.SECRET_MISSING, deployment_subject(name), "error", summary, advice)
     for name, devices in sorted(rows.undelivered_secrets.items()):
         yield _undelivered_secret(rows, name, sorted(devices))
@@ -39,7 +38,7 @@ def _undelivered_secret(rows: FleetRows, name: str, devices: Sequence[str]) -> P
     summary = f"secret {name} was not delivered to {join_truncated(devices)}"
     advice = "edgectl secret sync (if this recurs after each failover or drain, raise `takers`)"
     if rows.unverified_documents:
-        advice += f"; if a removed key signed it: edgectl secret set {name} --from-file FILE"
+        advice += f"; if a removed key signed it: {secret_values.set_command(name)}"
     not_approved = rows.unapproved_devices.get(subject.deployment, ())
     if unapproved := [device for device in devices if device in not_approved]:
         summary += f"; not approved: {join_truncated(unapproved)}"

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from edge import secret_values
 from edge.documents import schemas
 from edge.model import Image, Resources, Workload
 from edge.names import Slot, matches_site
@@ -230,9 +231,11 @@ def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    for name in sorted(ask.workload.secrets):
-        if f"{ask.deployment}/{name}" not in node.sealed:
-            return f"secret {ask.deployment}/{name} is not sealed to it"
+    for short in sorted(ask.workload.secrets):
+        per = ask.workload.secrets_per.get(short, "")
+        name = secret_values.value_on_device(f"{ask.deployment}/{short}", per, node.site, node.name)
+        if name not in node.sealed:
+            return f"secret {name} is not sealed to it"
     return None
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge import control_labels, envelope
+from edge import control_labels, envelope, secret_values
 from edge.bundles import reader, writer
 from edge.bundles.reader import OfflineBundle
 from edge.documents import Deployment, Revocation
@@ -85,10 +85,13 @@ class SimOperator:
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
         """Encrypt the workloads' secrets for every device."""
-        names = sorted({secret for w in workloads for secret in w.secrets})
-        for secret in names:
-            for node in sorted(self.nodes):
-                self._post(fleet.signed_secret(f"{name}/{secret}", node))
+        copies = (
+            (value, node)
+            for node, device in self.nodes.items()
+            for value in secret_values.needed_values(name, workloads, device.spec.site, node)
+        )
+        for value, node in sorted(copies):
+            self._post(fleet.signed_secret(value, node))
 
     def _set_voters(self, site: str, names: tuple[str, ...]) -> None:
         version = self._voters.get(site, 0) + 1

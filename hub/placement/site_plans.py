@@ -22,7 +22,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import documents, envelope
+from edge import documents, envelope, secret_values
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
 from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
@@ -306,7 +306,7 @@ def _build_plan(
     movable: list[_Movable],
     network: SiteNetwork,
 ) -> Plan:
-    needs = _needs(movable)
+    needs = _needs(movable, site)
     last = inputs.last.get(site)
     floor = inputs.seq_floors.get(f"plan/{site}", 0)
     return Plan(
@@ -352,9 +352,13 @@ def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
     )
 
 
-def _needs(movable: Iterable[_Movable]) -> _Needs:
+def _needs(movable: Iterable[_Movable], site: str) -> _Needs:
     specs = {(deployment_of(each.slot.slot), each.workload.name): each.workload for each in movable}
-    secrets = (f"{owner}/{name}" for (owner, _), each in specs.items() for name in each.secrets)
+    secrets = (
+        name
+        for (owner, _), each in specs.items()
+        for name in secret_values.needed_values(owner, [each], site, node="")
+    )
     devices = (path for each in specs.values() for path in each.devices)
     ports = ((port.host, port.protocol) for each in specs.values() for port in each.ports)
     return _Needs(secrets=frozenset(secrets), devices=frozenset(devices), ports=frozenset(ports))

@@ -329,8 +329,9 @@ class Agent:
         secrets = self.device.secret_versions()
         proved = self.rollouts.bake.state.proved
         wanted = [each for each in places if not self.receiver.pending_stops.is_stopped(each)]
-        replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved)
-        replicas = desired_replicas.substitute_labels(replicas, self.device_status())
+        status = self.device_status()
+        replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved, status)
+        replicas = desired_replicas.substitute_labels(replicas, status)
         return self.image_ids.fill_in_image_ids(replicas)
 
     def record_image_id(self, manifest: str, image_id: str) -> None:

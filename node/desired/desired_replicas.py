@@ -11,7 +11,7 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import secret_files
+from edge import secret_files, secret_values
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot
@@ -28,12 +28,14 @@ def build_replicas(
     revisions: DeploymentsByRevision,
     secret_versions: Mapping[str, int],
     baked: Mapping[str, int] = MappingProxyType({}),
+    device: DeviceStatus | None = None,
 ) -> tuple[Replica, ...]:
     """Return the replicas to run, sorted by replica ID.
 
     ``revisions`` are the stored deployments, and ``secret_versions`` the secrets that this device
     can decrypt. ``baked`` is each replica's revision that stayed healthy for the required period. A
-    replica whose revision is not stored is omitted.
+    replica whose revision is not stored is omitted. ``device`` selects the values of secrets that
+    differ by site or device.
     """
     result = []
     for place in sorted(places, key=lambda each: each.slot):
@@ -41,6 +43,8 @@ def build_replicas(
         workload = workload_of_replica(place, deployment)
         if deployment is None or workload is None:
             continue
+        if device is not None:
+            workload = secret_values.resolve_secrets(workload, device.site, device.name)
         holds = _secret_holds(secret_names(place.deployment, workload), secret_versions)
         workload = secret_files.without_seeds(workload)
         names = secret_names(place.deployment, workload)

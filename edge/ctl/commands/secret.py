@@ -1,13 +1,14 @@
 """`edgectl secret`: encrypts secrets locally, for only the devices that need them."""
 
-import sys
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import click
 
-from edge import files, rotation_status
+from edge import rotation_status, secret_values
+from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
@@ -23,21 +24,39 @@ from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
     login_recipients,
+    new_values,
     recipients,
     registry_logins,
     removal,
     sealed,
+    targets,
+    value_sources,
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
-from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
+from edge.ctl.secrets.sealed import PlainSecret
+from edge.ctl.secrets.targets import ValueSelector
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import Rotation
-from edge.documents import Deployment
-from edge.errors import RequestError, StoreError, TrustError
+from edge.documents import Deployment, Secret
+from edge.errors import RequestError, TrustError
 from edge.registry import access
-from edge.text_utils import closest_match, join_truncated
+from edge.text_utils import closest_match, join_truncated, pluralise
 
 approve_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
+site_option = click.option(
+    "--site",
+    "sites",
+    multiple=True,
+    metavar="PATTERN",
+    help="Select the values of these sites, such as shop-7 or 'shop-*'; repeatable.",
+)
+node_option = click.option(
+    "--node",
+    "nodes",
+    multiple=True,
+    metavar="PATTERN",
+    help="Select the values of these devices; repeatable.",
+)
 
 
 @click.group()
@@ -50,16 +69,33 @@ def secret() -> None:
 @click.option(
     "--from-file",
     "source",
-    required=True,
     metavar="FILE|-",
     help="File that holds the secret's value, or - for stdin.",
 )
+@click.option(
+    "--from-folder",
+    "folder",
+    type=click.Path(path_type=Path),
+    metavar="FOLDER",
+    help="Folder with a file for each site or device, named after it. Sets the changed values.",
+)
+@site_option
+@node_option
 @click.option("--wait", is_flag=True, help="Wait until the replicas are healthy with the value.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait; implies --wait.")
 @approve_option
 @global_options
 def set_secret(  # noqa: PLR0913 - one for each option
-    opts: GlobalOptions, *, name: str, source: str, wait: bool, timeout: float | None, yes: bool
+    opts: GlobalOptions,
+    *,
+    name: str,
+    source: str | None,
+    folder: Path | None,
+    sites: tuple[str, ...],
+    nodes: tuple[str, ...],
+    wait: bool,
+    timeout: float | None,
+    yes: bool,
 ) -> None:
     """Create or update a secret.
 
@@ -67,60 +103,169 @@ def set_secret(  # noqa: PLR0913 - one for each option
     that have a secret in a variable restart. With --wait, exits with 6 if the value breaks a
     replica, and with 7 on a timeout.
     """
-    owner, short = sealed.split_secret_name(name)
-    content = sealed.check_secret_size(_content(source))
+    owner, _ = sealed.split_secret_name(name)
+    selector = targets.parse_selector(name, sites, nodes)
+    if (source is None) == (folder is None):
+        raise click.UsageError("give either --from-file or --from-folder")
+    content = b"" if source is None else value_sources.read_file(source)
+    files = value_sources.read_folder(folder) if folder else {}
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=f"{name}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
         deployment = fleet.snapshot.deployment(owner)
-        if deployment is not None:
-            distributor.holders.prompt_for_recipients(deployment, (short,))
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
-        version = fleet.store.next_secret_version(name)
-        value = PlainSecret(
-            fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
-        )
-        result = distributor.seal_new_value(value, deployment, short)
+        if files:
+            values = _values_from_files(distributor, selector, files, scope)
+        else:
+            contents = dict.fromkeys(_select_values(fleet, selector), content)
+            values = new_values.next_versions(fleet, contents, scope)
+        result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
         submit_secrets(fleet, result)
-        uses = recipients.secret_names(deployment) if deployment else ()
-        if deployment is None:
-            _require_not_running(fleet, owner)
-            terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
-        elif short not in uses:
-            similar = closest_match(short, uses)
-            hint = f"; did you mean {similar!r}?" if similar else ""
-            terminal.print_message(f"deployment {owner!r} does not use {short!r} yet{hint}")
+        _report_if_unused(fleet, values[0].name)
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
-        users = []
+        if content and values[1:]:
+            terminal.print_message(f"warning: all {len(values)} values are the same")
         if deployment is not None:
-            users = rotation_status.replicas_using(deployment, short, replicas)
-            for line in rotation_status.describe_effects(deployment, users):
-                terminal.print_message(line)
-        _require_delivered(result)
-        wait = wait or timeout is not None
-        if deployment is not None:
-            _check_older_users(fleet, deployment, short, is_waiting=wait)
-        if deployment and users and wait:
-            _wait_for_rotation(fleet, deployment, {each.workload for each in users}, timeout)
-        elif users:
-            terminal.print_message(f"to wait for the result, run `edgectl rollout watch {owner}`")
+            is_waiting = wait or timeout is not None
+            users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
+            if users and is_waiting:
+                _wait_for_rotation(fleet, deployment, users, timeout)
 
 
-def _check_older_users(fleet: Fleet, newest: Deployment, name: str, *, is_waiting: bool) -> None:
+@secret.command()
+@click.argument("name", metavar="DEPLOYMENT/NAME")
+@site_option
+@node_option
+@approve_option
+@global_options
+def generate(
+    opts: GlobalOptions, *, name: str, sites: tuple[str, ...], nodes: tuple[str, ...], yes: bool
+) -> None:
+    """Give a secret a random value wherever it has none.
+
+    Each value has 32 hexadecimal digits and is never shown. Existing values are kept; replace one
+    with `edgectl secret set`.
+    """
+    owner, _ = sealed.split_secret_name(name)
+    selector = targets.parse_selector(name, sites, nodes)
+    with open_fleet(opts.context) as fleet:
+        distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
+        deployment = fleet.snapshot.deployment(owner)
+        scope = deployment.scope if deployment else fleet.local_operator.scope.name
+        names = _select_values(fleet, selector)
+        count = len(new_values.generate_unset(fleet, names, scope))
+        generated = pluralise(count, "value")
+        terminal.print_message(f"{name}: generated {generated}, kept {len(names) - count}")
+        # Kept values are delivered too, so that an interrupted command can be repeated.
+        values = [distributor.decrypt_value(e, scope) for e in names if e in fleet.snapshot.boxes]
+        result = distributor.seal_values(values, deployment)
+        submit_secrets(fleet, result)
+        _report_if_unused(fleet, names[0])
+    _require_delivered(result)
+
+
+def _current_per(fleet: Fleet, name: str) -> str:
+    """Return a secret's ``per`` in the newest revision, or ""."""
+    owner, short = sealed.split_secret_name(name)
+    revision = fleet.snapshot.newest_revision(owner)
+    return secret_values.declared_per(revision.workloads if revision else (), short)
+
+
+def _select_values(fleet: Fleet, selector: ValueSelector) -> list[str]:
+    selector.require_per(_current_per(fleet, selector.secret))
+    known = targets.enrolled_targets(fleet.snapshot.devices().values(), selector.per)
+    names = selector.select(known)
+    for pattern in selector.patterns:
+        if "*" not in pattern and pattern not in known:
+            problem = f"there is no {targets.TARGET_NOUNS[selector.per]} {pattern!r} yet"
+            terminal.print_message(f"warning: {problem}{_suggestion(pattern, known)}")
+    return names
+
+
+def _suggestion(word: str, known: Iterable[str]) -> str:
+    similar = closest_match(word, known)
+    return f"; did you mean {similar!r}?" if similar else ""
+
+
+def _values_from_files(
+    distributor: SecretDistributor, selector: ValueSelector, files: dict[str, bytes], scope: str
+) -> list[PlainSecret]:
+    fleet = distributor.holders.fleet
+    devices = distributor.holders.members.values()
+    per = _current_per(fleet, selector.secret)
+    if not selector.per:
+        selector = ValueSelector(selector.secret, per or targets.infer_per(files, devices), ["*"])
+    selector.require_per(per)
+    known = targets.enrolled_targets(devices, selector.per)
+    new = new_values.next_versions(fleet, targets.select_files(selector, files, known), scope)
+    values = [new_values.keep_if_unchanged(distributor, value) for value in new]
+    if unchanged := len(set(values) - set(new)):
+        terminal.print_message(f"{selector.secret}: {pluralise(unchanged, 'value')} unchanged")
+    return values
+
+
+def _report_if_unused(fleet: Fleet, name: str) -> None:
+    """Explain why no device gets a value yet."""
+    full, per, _ = secret_values.split_value_name(name)
+    owner, short = sealed.split_secret_name(full)
+    deployment = fleet.snapshot.deployment(owner)
+    if deployment is None:
+        _require_not_running(fleet, owner)
+        terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
+    elif short not in (uses := recipients.secret_names(deployment)):
+        hint = _suggestion(short, uses)
+        terminal.print_message(f"deployment {owner!r} does not use {short!r} yet{hint}")
+    elif per != _current_per(fleet, full):
+        advice = f'deploy it with {short} = {{ per = "{per}" }} under [secret]'
+        terminal.print_message(f"warning: {owner} still uses the fleet-wide value; {advice}")
+
+
+def _report_rotation(
+    fleet: Fleet,
+    deployment: Deployment,
+    result: SecretChanges,
+    replicas: Sequence[ReplicaRow],
+    *,
+    is_waiting: bool,
+) -> list[ReplicaRow]:
+    """Print what the submitted values do to running replicas; return the replicas that use them."""
+    sent = {each.name for each in result.documents if isinstance(each, Secret)}
+    affected = _replicas_using(fleet, deployment, sent, replicas)
+    for line in rotation_status.describe_effects(deployment, affected):
+        terminal.print_message(line)
+    _require_delivered(result)
+    _check_older_users(fleet, deployment, sent, is_waiting=is_waiting)
+    if affected and not is_waiting:
+        command = f"edgectl rollout watch {deployment.name}"
+        terminal.print_message(f"to wait for the result, run `{command}`")
+    return _replicas_using(fleet, deployment, set(result.sealed), replicas)
+
+
+def _replicas_using(
+    fleet: Fleet, deployment: Deployment, names: set[str], replicas: Iterable[ReplicaRow]
+) -> list[ReplicaRow]:
+    sites = {node: device.site for node, device in fleet.snapshot.devices().items()}
+    return rotation_status.replicas_using_values(deployment, names, replicas, sites)
+
+
+def _check_older_users(
+    fleet: Fleet, newest: Deployment, names: set[str], *, is_waiting: bool
+) -> None:
     """Report replicas that use a secret only in the rollback target, which rotations leave out.
 
     The hub could claim that any device still runs that revision, so it decides on no recipients.
     """
     replicas = fleet.snapshot.replicas(newest.name)
-    rotated = rotation_status.replicas_using(newest, name, replicas)
-    others = [row for row in replicas if 0 < row.wanted < newest.version and row not in rotated]
+    rotated = {(e.slot, e.node) for e in _replicas_using(fleet, newest, names, replicas)}
+    outdated = (row for row in replicas if 0 < row.wanted < newest.version)
+    others = [row for row in outdated if (row.slot, row.node) not in rotated]
     if not others:
         return
     older = newest
     with suppress(RequestError, TrustError):  # `doctor` reports a revision that cannot be loaded
         older = current_revision.fetch_running(fleet, newest, others)[-1]
-    if users := rotation_status.replicas_using(older, name, others):
+    if users := _replicas_using(fleet, older, names, others):
         slots = join_truncated([row.slot for row in users])
         problem = (
             f"the secret is set, but {slots} of revision {older.version} may keep the old value"
@@ -146,9 +291,12 @@ def _require_not_running(fleet: Fleet, name: str) -> None:
 
 
 def _wait_for_rotation(
-    fleet: Fleet, deployment: Deployment, workloads: set[str], timeout: float | None
+    fleet: Fleet, deployment: Deployment, users: Sequence[ReplicaRow], timeout: float | None
 ) -> None:
-    watch.wait_for_revision(fleet, [Rotation(deployment=deployment, workloads=workloads)], timeout)
+    workloads = {row.workload for row in users}
+    slots = {row.slot for row in users}
+    step = Rotation(deployment=deployment, workloads=workloads, slots=slots)
+    watch.wait_for_revision(fleet, [step], timeout)
     result = rotation_status.describe_success(deployment, workloads)
     terminal.print_message(f"{deployment.name}: {result}")
 
@@ -182,6 +330,8 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         count = sum(submit_secrets(fleet, part) for part in parts)
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
+        for line in targets.describe_moved_holders(fleet.ledger, distributor.holders.members):
+            terminal.print_message(line)
     _require_delivered(*parts)
     if not (count or unverified) and not any(part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
@@ -189,29 +339,42 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
 
 @secret.command()
 @click.argument("name", metavar="DEPLOYMENT/NAME")
+@site_option
+@node_option
 @yes_option
 @global_options
-def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
+def remove(
+    opts: GlobalOptions, name: str, *, sites: tuple[str, ...], nodes: tuple[str, ...], yes: bool
+) -> None:
     """Remove a secret's value from the hub and the devices.
 
     Exits with 1 if the deployment still uses the secret. A device that is offline loses its copy
     when it reconnects. On a terminal, this asks for confirmation first.
     """
     owner, _ = sealed.split_secret_name(name)
+    selector = targets.parse_selector(name, sites, nodes)
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
         fleet.require_full_operator()
-        fleet.snapshot.documents(f"deployment/{owner}", f"secret/{name}/", warn=False)
-        holders = removal.devices_with_value(fleet, name)
-        documents = removal.build_removals(fleet, name, is_on_device=bool(holders))
-        if not documents:
-            raise not_found(f"there is no secret {name!r}; see `edgectl secret list`")
+        fleet.snapshot.documents(f"deployment/{owner}", f"secret/{name}", warn=False)
+        on_devices = removal.devices_with_values(fleet)
+        remaining = removal.remaining_values(fleet, name, on_devices)
+        groups = secret_values.group_by_secret(remaining)
+        stored = groups.get((name, selector.per), ())
+        names = selector.select([secret_values.split_value_name(each)[2] for each in stored])
+        documents = removal.build_removals(fleet, remaining.intersection(names))
+        others = [per for _, per in groups if per and not selector.per]
+        hint = "".join(f"; to remove its values per {per}, add --{per} '*'" for per in others)
+        if absent := set(names) - {each.name for each in documents}:
+            raise not_found(f"there is no secret {min(absent)!r}; see `edgectl secret list`{hint}")
+        title = targets.describe_values(names)
         replicas = fleet.snapshot.replicas(owner)
         running = current_revision.fetch_all_running(fleet, replicas)
-        removal.require_unused(fleet, name, replicas, [e[owner] for e in running if owner in e])
-        terminal.confirm_or_abort(f"Permanently remove secret {name}?", is_yes=yes)
+        removal.require_unused(fleet, names, replicas, [e[owner] for e in running if owner in e])
+        terminal.confirm_or_abort(f"Permanently remove secret {title}?", is_yes=yes)
         fleet.submit(*documents)
-    terminal.print_message(f"{name}: removed")
+    terminal.print_message(f"{title}: removed{hint}")
+    holders = [row for each in names for row in on_devices.get(each, ())]
     if revoked := [row.name for row in holders if row.state == "revoked"]:
         terminal.print_message(
             f"warning: revoked devices keep the value: {join_truncated(revoked)}"
@@ -233,19 +396,6 @@ def list_secrets(opts: GlobalOptions) -> None:
         is_used = "yes" if row["used"] else "no"
         lines.append((row["name"], version, ", ".join(row["nodes"]), is_used))
     opts.print_table(rows, ("NAME", "VERSION", "NODES", "USED"), lines)
-
-
-def _content(source: str) -> bytes:
-    """Read a secret's value from a file, or from stdin for ``-``.
-
-    One byte more than the size limit is read, so that the caller can detect an oversized value.
-    """
-    if source == "-":
-        return sys.stdin.buffer.read(MAX_SECRET_BYTES + 1)
-    content = files.read(Path(source), at_most=MAX_SECRET_BYTES + 1)
-    if content is None:
-        raise StoreError(f"cannot read the secret: there is no file {source}")
-    return content
 
 
 def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
@@ -278,20 +428,17 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
         fleet.submit(*result.documents)
     for note in result.notes:
         terminal.print_message(note)
-    for name in result.missing:
-        hint = f"secret {name} was never set; run `edgectl secret set {name} --from-file FILE`"
-        terminal.print_message(hint)
+    for title, command in targets.describe_missing(result.missing).items():
+        terminal.print_message(f"secret {title} was never set; run `{command}`")
     return len(result.documents)
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:
     """Return a row for each secret that is set or that a deployment uses."""
     ledger = fleet.snapshot.secrets()
-    used = {
-        f"{each.name}/{name}"
-        for each in fleet.snapshot.deployments().values()
-        for name in recipients.secret_names(each)
-    }
+    devices = fleet.snapshot.devices().values()
+    deployments = fleet.snapshot.deployments().values()
+    used = {name for each in deployments for name in recipients.usable_values(each, devices)}
     return [
         {
             "name": name,

@@ -7,7 +7,7 @@ from edge.ctl.build import hub_images
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.secrets import approval_prompt
+from edge.ctl.secrets import approval_prompt, targets
 from edge.documents import Deployment, Document, Node
 from edge.text_utils import join_truncated
 from edge.trust import grants, release_rules
@@ -74,9 +74,8 @@ def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
     submit_without_duplicates(fleet, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     fleet.ui.print_message(f"{deployment.name}: revision {deployment.version} {state}")
-    for name in draft.secret_changes.missing:
-        step = f"`edgectl secret set {name} --from-file FILE`"
-        fleet.ui.print_message(f"  waiting for secret {name}: run {step}")
+    for title, command in targets.describe_missing(draft.secret_changes.missing).items():
+        fleet.ui.print_message(f"  waiting for secret {title}: run `{command}`")
 
 
 def wait_for_deploy(

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from edge import documents, envelope, trust
+from edge import documents, envelope, secret_values, trust
 from edge.documents import (
     Control,
     Deployment,
@@ -40,7 +40,7 @@ EXPECTED_REJECTIONS = frozenset(
 """The (document kind, reason) pairs that cause no warning."""
 REMEDY_BY_KIND = {
     "deployment": "an operator must deploy it again with `edgectl deploy FILE`",
-    "secret": "run `edgectl secret set {name} --from-file FILE`",
+    "secret": "run `{set_command}`",
     "integration": "enable or disable it with `edgectl integrations`",
     "upgrade": "replace it with `edgectl upgrade`",
     "revocation": "the next `edgectl token revoke` or `edgectl node revoke` signs it again",
@@ -154,7 +154,8 @@ def format_remedy(document: Document, operator: str) -> str:
     name = getattr(document, "name", "")
     if isinstance(document, Secret) and name.startswith(LOGIN_SECRET_PREFIX):
         return "if it is still needed, repeat `edgectl registry login` or `mirror`"
-    return REMEDY_BY_KIND[documents.kind_of(type(document))].format(name=name)
+    remedy = REMEDY_BY_KIND[documents.kind_of(type(document))]
+    return remedy.format(name=name, set_command=secret_values.set_command(name))
 
 
 def format_title(document: Document | None) -> str:

@@ -137,10 +137,16 @@ class TrustStore(Struct, kw_only=True):
 
     def next_secret_version(self, name: str) -> int:
         """Return a version above all copies of a secret, even those for unverified recipients."""
-        streams = (*self.ledger.heads, *self.signed, *self.used_versions)
-        prefix = f"secret/{name}/"
-        copies = (each for each in streams if each.startswith(prefix))
-        return max(map(self.next_document_version, copies), default=1)
+        return self.next_secret_versions().get(name, 1)
+
+    def next_secret_versions(self) -> dict[str, int]:
+        """Return `next_secret_version` of every known secret, in one pass."""
+        versions: dict[str, int] = {}
+        for stream in {*self.ledger.heads, *self.signed, *self.used_versions}:
+            if stream.startswith("secret/"):
+                name = stream.removeprefix("secret/").rpartition("/")[0]
+                versions[name] = max(versions.get(name, 1), self.next_document_version(stream))
+        return versions
 
     def reserve_document_versions(self, *documents: Document) -> None:
         """Save documents' versions before they are sent, so that none is reused."""

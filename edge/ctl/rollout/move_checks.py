@@ -3,12 +3,12 @@
 The source device makes the decision. These checks let `edgectl` explain a refusal beforehand.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import control_labels, placement
+from edge import control_labels, placement, secret_values
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.rollout import drain_status
@@ -189,7 +189,7 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
     for slot in _replicas_on(fleet, name, deployment.name):
         if shared := sorted(mounted & volumes.named_volumes(fleet.current[slot].workload)):
             return f"{slot} on {name} already uses a volume named {join_truncated(shared)}"
-    with_secrets = replace(target, sealed=target.sealed | _secrets(fleet, unit))
+    with_secrets = replace(target, sealed=target.sealed | _secrets(fleet, unit, target))
     why = _scheduling_problem(fleet, unit, with_secrets)
     return f"{name} cannot run it: {why}" if why else None
 
@@ -231,7 +231,7 @@ def _missing_target_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> st
         if node.site != source.site or node.name == source.name:
             continue
         problem = target_problem(fleet, unit, node)
-        if problem is None and _secrets(fleet, unit) <= node.sealed:
+        if problem is None and _secrets(fleet, unit, node) <= node.sealed:
             return None
         advice = f"`edgectl move {unit[0]} --to {node.name}` sends them"
         problems.append(problem or f"{node.name} lacks its secrets; {advice}")
@@ -246,9 +246,9 @@ def _why_not_tried(fleet: PlacementSnapshot, source: NodeView) -> str:
     return device_problem(fleet, source) or mixed
 
 
-def _secrets(fleet: PlacementSnapshot, unit: Collection[Slot]) -> frozenset[str]:
-    pairs = zip(unit, fleet.workloads(unit), strict=True)
-    return frozenset(f"{deployment_of(slot)}/{name}" for slot, e in pairs for name in e.secrets)
+def _secrets(fleet: PlacementSnapshot, unit: Sequence[Slot], node: NodeView) -> frozenset[str]:
+    deployment = deployment_of(unit[0])
+    return secret_values.needed_values(deployment, fleet.workloads(unit), node.site, node.name)
 
 
 def _replicas_beside(fleet: PlacementSnapshot, slot: Slot) -> list[Slot]:

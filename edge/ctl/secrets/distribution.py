@@ -5,23 +5,23 @@ newest version gets an encrypted copy. This operator's own copy is decrypted onl
 has to be made.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import trust
+from edge import secret_values, trust
 from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import recipients, sealed
-from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility
+from edge.ctl.secrets import recipients, sealed, targets
+from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility, ValueRecipients
 from edge.ctl.secrets.sealed import PlainSecret
-from edge.documents import Deployment, Document, Node
+from edge.documents import Deployment, Document, Node, Secret
 from edge.errors import TrustError
 from edge.placement import NodeView
-from edge.text_utils import pluralise
+from edge.text_utils import join_truncated, pluralise
 
 
 class SecretChanges(Struct, kw_only=True):
@@ -30,7 +30,7 @@ class SecretChanges(Struct, kw_only=True):
     documents: list[Document] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
-    """The ``deployment/name`` of each secret that the deployment uses but that was never set."""
+    """The full name of each value that the deployment needs but that was never set."""
     sealed: dict[str, frozenset[str]] = field(default_factory=dict)
     """Secret (``deployment/name``) → the devices that will have an encrypted copy."""
     to_approve: frozenset[str] = frozenset()
@@ -42,6 +42,11 @@ class SecretChanges(Struct, kw_only=True):
         """Append the documents and notes of ``other``."""
         self.documents += other.documents
         self.notes += other.notes
+
+    def record_recipients(self, name: str, needed: ValueRecipients) -> None:
+        """Record which devices get a value, and which are denied it."""
+        self.sealed[name] = frozenset(device.name for device in needed.devices)
+        self.denied[name] = needed.denied
 
     @property
     def newly_approved(self) -> frozenset[str]:
@@ -63,63 +68,76 @@ class SecretDistributor(Struct, kw_only=True):
     """The IDs of the devices that this command has already approved."""
     given: Mapping[str, bytes] = field(default_factory=dict)
     """Secret name → value, for the secrets that a Compose file supplies with the deploy."""
-    handed_over: tuple[str, ...] = ()
+    handed_over: frozenset[str] = frozenset()
     """The secrets that come from another scope; `edge.ctl.secrets.handover` encrypts them."""
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the device approvals and encrypted secret copies that a deployment still needs."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
-        existing = self._existing(changes, deployment)
+        existing = self._existing(deployment)
         if existing:
             _require_verified_hosts(self._fleet, deployment.name)
-        self.holders.prompt_for_recipients(deployment, existing)
-        for name in existing:
-            full = f"{deployment.name}/{name}"
-            devices = self._recipients(changes, deployment, name)
-            if name in self.handed_over:
+        self.holders.prompt_for_recipients(deployment, map(_short_name, existing))
+        needed = self._recipients(changes, deployment, existing)
+        scope = deployment.scope
+        for name in sorted(existing):
+            if _short_name(name) in self.handed_over:
                 continue
-            heads = self._versions(full, deployment.scope)
-            keys = self.recipient_keys(devices, deployment.scope)
+            devices = needed.get(name, ValueRecipients()).devices
+            keys = self.recipient_keys(devices, scope)
+            heads = self._versions(name, scope)
             newest = sealed.newest_secret_version(heads)
             lacking = sealed.recipients_missing_version(heads, newest, keys)
-            self._approve(changes, devices, deployment.scope)
-            if (new := self._new_value(full, deployment.scope)) is not None:
+            self._approve(changes, devices, scope)
+            if (new := self._new_value(name, scope)) is not None:
                 self._seal(changes, new, keys)
             elif lacking:
-                value = self.decrypt_value(full, deployment.scope)
+                value = self.decrypt_value(name, scope)
                 self._seal(changes, value, {each: keys[each] for each in lacking})
+        changes.denied = {name: nodes for name, nodes in changes.denied.items() if name in existing}
+        changes.notes += describe_copies(changes.documents)
         return changes
 
     def preview_secret_recipients(self, deployment: Deployment) -> SecretChanges:
         """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
-        existing = self._existing(changes, deployment)
+        existing = self._existing(deployment)
+        scope = deployment.scope
         new = set()
-        for name in recipients.secret_names(deployment):
-            devices = self._recipients(changes, deployment, name)
+        for name, needed in self._recipients(changes, deployment, existing).items():
             if name in existing:
-                new |= {d.name for d in devices if self.holders.needs_approval(d, deployment.scope)}
-            full = f"{deployment.name}/{name}"
-            if name in self.given and not self._newest_version(full, deployment.scope):
-                changes.notes.append(f"will set secret {full}")
+                new |= {d.name for d in needed.devices if self.holders.needs_approval(d, scope)}
+            if _short_name(name) in self.given and not self._newest_version(name, scope):
+                changes.notes.append(f"will set secret {name}")
         changes.to_approve = frozenset(new)
-        changes.notes += [f"will ask you to approve {name}" for name in sorted(new)]
+        if new:
+            changes.notes.append(f"will ask you to approve {join_truncated(sorted(new))}")
         return changes
 
-    def seal_new_value(
-        self, value: PlainSecret, deployment: Deployment | None, name: str
+    def seal_values(
+        self, values: Sequence[PlainSecret], deployment: Deployment | None
     ) -> SecretChanges:
-        """Encrypt a secret's new value for every device and operator that should have it."""
+        """Encrypt values of one secret for the devices and operators that lack these versions."""
         changes = SecretChanges()
-        devices = self._recipients(changes, deployment, name) if deployment else ()
-        self._approve(changes, devices, value.scope)
-        self._seal(changes, value, self.recipient_keys(devices, value.scope))
+        needed = {}
+        if deployment is not None and values:
+            names = [_short_name(value.name) for value in values]
+            self.holders.prompt_for_recipients(deployment, names)
+            needed = self.holders.recipients_by_value(deployment, secret_values.secret_of(names[0]))
+        for value in values:
+            own = needed.get(value.name, ValueRecipients())
+            changes.record_recipients(value.name, own)
+            changes.extend(self.share_with_missing_recipients(value, own.devices))
+        changes.notes += describe_copies(changes.documents)
         return changes
 
     def share_with_missing_recipients(
-        self, value: PlainSecret, devices: Iterable[EnrolledDevice], title: str
+        self, value: PlainSecret, devices: Iterable[EnrolledDevice], title: str = ""
     ) -> SecretChanges:
-        """Encrypt a secret's current value for the devices and operators that lack a copy."""
+        """Encrypt a secret's current value for the devices and operators that lack a copy.
+
+        With a ``title`` for the value, a note counts the new copies.
+        """
         changes = SecretChanges()
         known = tuple(devices)
         keys = self.recipient_keys(known, value.scope)
@@ -127,7 +145,9 @@ class SecretDistributor(Struct, kw_only=True):
         lacking = sealed.recipients_missing_version(heads, value.version, keys)
         self._approve(changes, known, value.scope)
         if lacking:
-            self._seal(changes, value, {each: keys[each] for each in lacking}, title)
+            self._seal(changes, value, {each: keys[each] for each in lacking})
+        if lacking and title:
+            changes.notes.append(_sealed_note(title, lacking))
         return changes
 
     def approve_pending_devices(self) -> SecretChanges:
@@ -155,30 +175,35 @@ class SecretDistributor(Struct, kw_only=True):
     def _fleet(self) -> Fleet:
         return self.holders.fleet
 
-    def _existing(self, changes: SecretChanges, deployment: Deployment) -> tuple[str, ...]:
-        """Return the deployment's secrets that have a value; note the others in ``changes``."""
-        existing = []
-        ledger = self._fleet.ledger
-        for name in recipients.secret_names(deployment):
-            full = f"{deployment.name}/{name}"
-            is_supplied = name in self.given or name in self.handed_over
-            if is_supplied or self._newest_version(full, deployment.scope):
-                existing.append(name)
-                continue
-            changes.missing.append(full)
-            if sealed.newest_secret_version(ledger.secrets.get(full, {})):
-                changes.notes.append(sealed.wrong_scope_message(full, deployment.scope))
-        return tuple(existing)
+    def _existing(self, deployment: Deployment) -> set[str]:
+        """Return the full names of the values that the deployment's secrets have."""
+        existing = set()
+        for secret in recipients.secret_names(deployment):
+            full = f"{deployment.name}/{secret}"
+            per = secret_values.declared_per(deployment.workloads, secret)
+            if secret in self.given and not per:
+                existing.add(full)
+            for name in sealed.stored_values(self._fleet.ledger, full, per):
+                is_handed_over = _short_name(name) in self.handed_over
+                if is_handed_over or self._newest_version(name, deployment.scope):
+                    existing.add(name)
+        return existing
 
     def _recipients(
-        self, changes: SecretChanges, deployment: Deployment, name: str
-    ) -> tuple[EnrolledDevice, ...]:
-        """Return a secret's recipients, and record the devices that are denied it."""
-        devices = self.holders.devices_receiving_secret(deployment, name)
-        full = f"{deployment.name}/{name}"
-        changes.sealed[full] = frozenset(device.name for device in devices)
-        changes.denied[full] = self.holders.devices_denied_secret(deployment, name, devices)
-        return devices
+        self, changes: SecretChanges, deployment: Deployment, existing: set[str]
+    ) -> dict[str, ValueRecipients]:
+        """Return the recipients of each needed value; record them, and the missing values."""
+        needed: dict[str, ValueRecipients] = {}
+        for secret in recipients.secret_names(deployment):
+            needed |= self.holders.recipients_by_value(deployment, secret)
+        for name, value_recipients in needed.items():
+            changes.record_recipients(name, value_recipients)
+        changes.missing = sorted(needed.keys() - existing)
+        stored = self._fleet.ledger.secrets
+        foreign = (e for e in changes.missing if sealed.newest_secret_version(stored.get(e, {})))
+        for title in targets.describe_missing(foreign):
+            changes.notes.append(sealed.wrong_scope_message(title, deployment.scope))
+        return needed
 
     def _approve(
         self, changes: SecretChanges, devices: Iterable[EnrolledDevice], scope: str
@@ -193,18 +218,14 @@ class SecretDistributor(Struct, kw_only=True):
             changes.documents.append(approval.build_device_approval(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
 
-    def _seal(
-        self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
-    ) -> None:
+    def _seal(self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str]) -> None:
         signer = self._fleet.operator_key.signer
         now = self._fleet.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
-        count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
-        changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
     def _new_value(self, name: str, scope: str) -> PlainSecret | None:
         """Return the secret value supplied with this deploy, None if the value is unchanged."""
-        content = self.given.get(name.partition("/")[2])
+        content = self.given.get(_short_name(name))
         if content is None:
             return None
         fleet = self._fleet
@@ -231,6 +252,26 @@ class SecretDistributor(Struct, kw_only=True):
         return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
 
 
+def _short_name(name: str) -> str:
+    return name.partition("/")[2]
+
+
+def describe_copies(documents: Iterable[Document]) -> Iterator[str]:
+    """Yield one note for each secret of which these documents hold new copies."""
+    copies: dict[str, list[str]] = {}
+    for document in documents:
+        if isinstance(document, Secret):
+            copies.setdefault(document.name, []).append(document.recipient)
+    for names in secret_values.group_by_secret(copies).values():
+        receivers = (recipient for name in names for recipient in copies[name])
+        yield _sealed_note(targets.describe_values(names), receivers)
+
+
+def _sealed_note(title: str, receivers: Iterable[str]) -> str:
+    count = sum(not each.startswith(sealed.OPERATOR_PREFIX) for each in receivers)
+    return f"sealed {title} for {pluralise(count, 'device')}"
+
+
 def _require_verified_hosts(fleet: Fleet, deployment: str) -> None:
     """Raise if a deployment's devices would silently keep old secrets for lack of verification."""
     tokens = rejections.lapsed_enrolments(fleet.snapshot.rejected, fleet.ledger)
@@ -249,12 +290,11 @@ def newest_version_on_devices(fleet: Fleet, name: str) -> int:
     This includes the copies that a removed operator signed, because devices keep using them.
     """
     verified = fleet.ledger.secrets.get(name, {})
-    rejected = fleet.store.used_versions
-    versions = (
-        max(verified.get(device, 0), rejected.get(f"secret/{name}/{device}", 0))
-        for device in fleet.ledger.members
-    )
-    return max(versions, default=0)
+    prefix = f"secret/{name}/"
+    streams = fleet.store.used_versions.items()
+    rejected = ((e.removeprefix(prefix), version) for e, version in streams if e.startswith(prefix))
+    copies = (*verified.items(), *rejected)
+    return max((version for device, version in copies if device in fleet.ledger.members), default=0)
 
 
 def devices_after_changes(
@@ -266,8 +306,14 @@ def devices_after_changes(
     """
     approved = changes.newly_approved
     result = []
+    held: dict[str, list[str]] = {}
+    for name, holders in changes.sealed.items():
+        for node in holders:
+            held.setdefault(node, []).append(name)
+    missing = set(changes.missing)
+    incomplete = secret_values.group_by_secret(missing)
     for view in views:
-        held = {name for name, holders in changes.sealed.items() if view.name in holders}
-        secrets = view.sealed.union(held, changes.missing)
+        own = {secret_values.value_on_device(*each, view.site, view.name) for each in incomplete}
+        secrets = view.sealed.union(held.get(view.name, ()), own & missing)
         result.append(replace(view, sealed=secrets, ready=view.ready or view.name in approved))
     return tuple(result)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import trust
+from edge import secret_values, trust
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
@@ -27,6 +27,14 @@ REASON_UNTRUSTED_TOKEN = (
 
 ApprovalPrompt = Callable[[Sequence[EnrolledDevice]], bool]
 """A function that shows new devices to the user and returns whether the user approves them."""
+
+
+class ValueRecipients(Struct):
+    """The devices that need one value of a secret."""
+
+    devices: list[EnrolledDevice] = field(default_factory=list)
+    denied: dict[str, str] = field(default_factory=dict)
+    """Device name → why it does not get the value."""
 
 
 class SecretEligibility(Struct, kw_only=True):
@@ -49,16 +57,17 @@ class SecretEligibility(Struct, kw_only=True):
     """Cache: permission scope → devices that may get its secrets. Each prompt clears it."""
 
     def prompt_for_recipients(self, deployment: Deployment, names: Iterable[str]) -> None:
-        """Ask the user to approve new devices that would get these secrets."""
+        """Ask the user to approve new devices that would get these values (short names)."""
         scope = deployment.scope
         new = {d.id for d in self.members.values() if self.needs_approval(d, scope)}
         if not new:  # computing recipients is slow
             return
+        values = set(names)
         unapproved = {
             device.id: device
-            for name in names
+            for name in sorted(set(map(secret_values.secret_of, values)))
             for device in self.devices_receiving_secret(deployment, name)
-            if device.id in new
+            if device.id in new and _value_of(deployment, name, device.site, device.name) in values
         }
         self.prompt_for_approval(unapproved.values())
 
@@ -88,6 +97,30 @@ class SecretEligibility(Struct, kw_only=True):
         """Return the devices that no current operator has approved, in any permission scope."""
         new = (d for d in self.members.values() if not trust.approvers(self.fleet.ledger, d.id))
         return tuple(device for device in new if self._problem(device) is None)
+
+    def recipients_by_value(self, deployment: Deployment, name: str) -> dict[str, ValueRecipients]:
+        """Return the recipients of each needed value of a secret, by the value's full name.
+
+        The hub's rows influence which devices are chosen, but never which value a device gets:
+        that follows from its signed site and name.
+        """
+        values: dict[str, ValueRecipients] = {}
+
+        def recipients_at(site: str, node: str) -> ValueRecipients:
+            full = f"{deployment.name}/{_value_of(deployment, name, site, node)}"
+            return values.setdefault(full, ValueRecipients())
+
+        if not secret_values.declared_per(deployment.workloads, name):
+            values[f"{deployment.name}/{name}"] = ValueRecipients()
+        devices = self.devices_receiving_secret(deployment, name)
+        for device in devices:
+            recipients_at(device.site, device.name).devices.append(device)
+        # A denied device may have no valid enrolment. Its reported site only goes into a message.
+        sites = {row.name: row.site for row in self.rows.nodes}
+        sites |= {node: device.site for node, device in self.members.items()}
+        for node, why in self.devices_denied_secret(deployment, name, devices).items():
+            recipients_at(sites.get(node, "unknown"), node).denied[node] = why
+        return values
 
     def devices_receiving_secret(
         self, deployment: Deployment, name: str
@@ -215,6 +248,11 @@ class SecretEligibility(Struct, kw_only=True):
     def _running(self, deployment: Deployment) -> set[tuple[str, str]]:
         """Return (workload, device) for each replica of the deployment."""
         return {(r.workload, r.node) for r in self.rows.replicas if r.deployment == deployment.name}
+
+
+def _value_of(deployment: Deployment, name: str, site: str, node: str) -> str:
+    per = secret_values.declared_per(deployment.workloads, name)
+    return secret_values.value_on_device(name, per, site, node)
 
 
 def _approve_advice(device: EnrolledDevice) -> str:

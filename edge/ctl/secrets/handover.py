@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import rotation_status, trust
+from edge import rotation_status, secret_values, trust
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import not_found
-from edge.ctl.secrets import distribution, recipients, registry_logins, sealed
+from edge.ctl.secrets import distribution, recipients, registry_logins, sealed, targets
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Scope, Secret
@@ -64,15 +64,18 @@ def reseal_secrets(
 ) -> SecretChanges:
     """Return the secret changes of a handover; raise if a device would lose a secret it needs."""
     fleet = distributor.holders.fleet
-    for name in recipients.secret_names(deployment):
+    for name in _used_values(fleet, deployment):
         if name not in distributor.given and _is_value_lost(fleet, deployment, name):
             full = f"{deployment.name}/{name}"
             raise ConfigError(
                 f"cannot hand {deployment.name} over: only devices have the newest value of {full},"
                 " as after a hub restore or the removal of the operator who set it;"
-                f" run `edgectl secret set {full} --from-file FILE` first"
+                f" run `{secret_values.set_command(full)}` first"
             )
-    names = distributor.handed_over = _secrets_to_move(fleet, deployment)
+    names = _secrets_to_move(fleet, deployment)
+    distributor.handed_over = frozenset(names)
+    versions = fleet.store.next_secret_versions()
+    resealed = SecretChanges()
     prepare = distributor.preview_secret_recipients if is_dry else distributor.seal_for_deployment
     changes = prepare(deployment)
     for name in names:
@@ -86,7 +89,9 @@ def reseal_secrets(
             nodes = holders | changes.sealed.get(full, frozenset())
             members = (distributor.holders.members[each] for each in sorted(nodes))
             devices = distributor.holders.devices_eligible_for_secrets(members, deployment.scope)
-            changes.extend(_reseal(distributor, deployment, name, devices))
+            resealed.extend(_reseal(distributor, deployment, name, devices, versions[full]))
+    changes.extend(resealed)
+    changes.notes += distribution.describe_copies(resealed.documents)
     changes.documents = list(map(_without_scope_for_devices, changes.documents))
     return changes
 
@@ -98,7 +103,7 @@ def describe(fleet: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow
     former = _former_scope(fleet, deployment)
     scope = deployment.scope
     yield f"handing {deployment.name} over from {_title(former)} to {_title(scope)}"
-    names = _secrets_to_move(fleet, deployment)
+    names = sorted(set(map(secret_values.secret_of, _secrets_to_move(fleet, deployment))))
     rows = tuple(replicas)
     secrets = ", ".join(f"{deployment.name}/{each}" for each in names)
     if names and scope:
@@ -127,6 +132,17 @@ def _former_scope(fleet: Fleet, deployment: Deployment) -> str:
     return fleet.deployment_permission_scope(deployment.name)
 
 
+def _used_values(fleet: Fleet, deployment: Deployment) -> Iterator[str]:
+    """Yield the short names of the values of a revision's secrets, even of unverified ones."""
+    streams = (each.removeprefix("secret/") for each in fleet.store.used_versions)
+    known = {*fleet.ledger.secrets, *(each.rpartition("/")[0] for each in streams)}
+    values = secret_values.group_by_secret(known)
+    for secret in recipients.secret_names(deployment):
+        per = secret_values.declared_per(deployment.workloads, secret)
+        for name in values.get((f"{deployment.name}/{secret}", per), ()):
+            yield name.partition("/")[2]
+
+
 def _is_value_lost(fleet: Fleet, deployment: Deployment, name: str) -> bool:
     """Return whether devices have a newer version of a secret than any operator.
 
@@ -151,16 +167,15 @@ def _secrets_to_move(fleet: Fleet, deployment: Deployment) -> tuple[str, ...]:
 
     names = {each.removeprefix(prefix) for each in fleet.snapshot.boxes if each.startswith(prefix)}
     names = {each for each in names if not _is_value_lost(fleet, deployment, each)}
-    names.update(recipients.secret_names(deployment))
+    names.update(_used_values(fleet, deployment))
     return tuple(e for e in sorted(names) if newest(e, former) > newest(e, deployment.scope))
 
 
 def _current_holders(distributor: SecretDistributor, secret: str) -> set[str]:
     """Return the devices with a secret's newest value; the hub may move a replica to any."""
-    heads = distributor.holders.fleet.ledger.secrets[secret]
-    newest = sealed.newest_secret_version(heads)
-    members = distributor.holders.members
-    return {node for node, each in members.items() if heads.get(each.id, 0) >= newest}
+    ledger = distributor.holders.fleet.ledger
+    holders = targets.holders_of_newest(ledger, secret, distributor.holders.members)
+    return {device.name for device in holders if targets.is_own_value(secret, device)}
 
 
 def _reseal(
@@ -168,6 +183,7 @@ def _reseal(
     deployment: Deployment,
     name: str,
     devices: tuple[EnrolledDevice, ...],
+    version: int,
 ) -> SecretChanges:
     fleet = distributor.holders.fleet
     full = f"{deployment.name}/{name}"
@@ -177,11 +193,11 @@ def _reseal(
     value = PlainSecret(
         fleet=deployment.fleet,
         name=full,
-        version=fleet.store.next_secret_version(full),
+        version=version,
         content=sealed.check_secret_size(content),
         scope=deployment.scope,
     )
-    return distributor.share_with_missing_recipients(value, devices, full)
+    return distributor.share_with_missing_recipients(value, devices)
 
 
 def _without_scope_for_devices(document: Document) -> Document:

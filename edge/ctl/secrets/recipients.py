@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge import placement, replicated_data
+from edge import placement, replicated_data, secret_values
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Deployment
 from edge.model import Workload
@@ -95,6 +95,16 @@ def secret_names(deployment: Deployment) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
+def usable_values(deployment: Deployment, devices: Iterable[EnrolledDevice]) -> set[str]:
+    """Return the full names of a deployment's fleet-wide values, and of those for these devices."""
+    names = secret_values.fleet_wide_values(deployment.name, deployment.workloads)
+    users = [each for each in deployment.workloads if each.secrets_per]
+    for device in devices:
+        allowed = (each for each in users if may_run_workload(each, device))
+        names |= secret_values.needed_values(deployment.name, allowed, device.site, device.name)
+    return names
+
+
 def _workload_recipients(
     deployment: Deployment, workload: Workload, name: str, candidates: RecipientCandidates
 ) -> set[NodeName]:
@@ -106,9 +116,13 @@ def _workload_recipients(
             if not any(placement.eligible(w, site=n.site, labels=_signed_labels(n)) for w in group)
         }
     secret = f"{deployment.name}/{name}"
-    holders = {node.name for node in candidates.nodes if secret in node.sealed}
-    secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
-    with_secrets = tuple(_with_secrets(node, secrets) for node in candidates.nodes)
+    per = workload.secrets_per.get(name, "")
+    holders = {
+        node.name
+        for node in candidates.nodes
+        if secret_values.value_on_device(secret, per, node.site, node.name) in node.sealed
+    }
+    with_secrets = tuple(_with_secrets(node, deployment) for node in candidates.nodes)
     places = set(_places(deployment, workload, with_secrets, candidates.current))
     if _needs_offline_devices(deployment, workload, with_secrets, candidates.current):
         with_secrets = _as_online(with_secrets)
@@ -122,10 +136,11 @@ def _workload_recipients(
         nearby = {node.name for node in allowed if node.site in sites}
         neighbours = [node for node in candidates.nodes if node.name in nearby]
         return places | _replication_standbys(deployment, owner, neighbours, workload.takers)
-    site_names = {node.site if workload.every else "" for node in rest}
+    by_site: dict[str, list[NodeView]] = {}
+    for node in rest:
+        by_site.setdefault(node.site if workload.every else "", []).append(node)
     chosen = set(places)
-    for site in site_names:
-        at_site = [node for node in rest if site in {"", node.site}]
+    for at_site in by_site.values():
         chosen |= _standbys(deployment, workload, at_site, holders)
     return chosen
 
@@ -166,14 +181,13 @@ def _replication_standbys(
     A standby needs all secrets of the unit, so the order is the same for each: devices that have a
     copy, then those that hold any of the secrets, then the others.
     """
-    secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
     ranked: dict[tuple[str, bool, bool], list[NodeView]] = {}
     for node in nodes:
         slots = (slot for each in node.data or () if each.role == "copy" for slot in each.slots)
         stored = {(deployment_of(slot), workload_of(slot)) for slot in slots}
         lacks_copy = (deployment.name, owner.name) not in stored
-        rank = (node.site, lacks_copy, secrets.isdisjoint(node.sealed))
-        ranked.setdefault(rank, []).append(_with_secrets(node, secrets))
+        rank = (node.site, lacks_copy, _needed_values(node, deployment).isdisjoint(node.sealed))
+        ranked.setdefault(rank, []).append(_with_secrets(node, deployment))
     by_site: dict[str, set[NodeName]] = {}
     for (site, *_), equals in sorted(ranked.items()):
         chosen = by_site.setdefault(site, set())
@@ -216,9 +230,14 @@ def _first_placed(
     return chosen
 
 
-def _with_secrets(node: NodeView, secrets: frozenset[str]) -> NodeView:
+def _needed_values(node: NodeView, deployment: Deployment) -> frozenset[str]:
+    return secret_values.needed_values(deployment.name, deployment.workloads, node.site, node.name)
+
+
+def _with_secrets(node: NodeView, deployment: Deployment) -> NodeView:
     """Return the device's status as if it already held the secrets that it is about to get."""
-    return replace(node, sealed=node.sealed | secrets, labels=_signed_labels(node), ready=True)
+    secrets = node.sealed | _needed_values(node, deployment)
+    return replace(node, sealed=secrets, labels=_signed_labels(node), ready=True)
 
 
 def _signed_labels(node: NodeView) -> dict[str, str]:

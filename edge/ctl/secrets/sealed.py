@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from edge import documents, sealing
+from edge import documents, sealing, secret_values
 from edge.documents import Secret, SecretValue, Trust
 from edge.errors import ConfigError
 from edge.names import is_name
@@ -40,6 +40,9 @@ class PlainSecret(Struct, frozen=True, kw_only=True):
 
 def split_secret_name(name: str) -> tuple[str, str]:
     """Return (deployment, short name); raise `ConfigError` for an invalid name."""
+    secret, per, target = secret_values.split_value_name(name)
+    if per:
+        raise ConfigError(f"cannot name a secret {name!r}: write {secret} --{per} {target}")
     deployment, separator, short = name.partition("/")
     if not (separator and is_name(deployment) and is_name(short)):
         problem = f"cannot name a secret {name!r}: write DEPLOYMENT/NAME"
@@ -110,6 +113,19 @@ def recipients_missing_version(
 def newest_secret_version(heads: Mapping[str, int]) -> int:
     """Return the newest version of a secret that any operator has, 0 if it was never set."""
     return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
+
+
+def newest_in_scope(ledger: Ledger, name: str, scope: str) -> int:
+    """Return the newest version of a value that was set in a permission scope, or 0."""
+    return newest_secret_version(secret_versions_by_recipient(ledger, name, scope))
+
+
+def stored_values(ledger: Ledger, secret: str, per: str) -> list[str]:
+    """Return the full names of a secret's values for sites or devices, or of its only one."""
+    if not per:
+        return [secret] if secret in ledger.secrets else []
+    prefix = secret_values.value_name(secret, per, "")
+    return sorted(name for name in ledger.secrets if name.startswith(prefix))
 
 
 def devices_with_newest_version(ledger: Ledger, name: str) -> list[str]:

@@ -188,6 +188,8 @@ class Rotation(RevisionStep, kw_only=True):
 
     workloads: Collection[str] = ()
     """The workloads whose online replicas must also be healthy."""
+    slots: Collection[str] = ()
+    """If given, only these of their replicas must be: other sites may not use the new value."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         name = self.deployment.name
@@ -197,7 +199,8 @@ class Rotation(RevisionStep, kw_only=True):
             return Progress("failed", f"{problem}; upgrade edge-hub", exit_code=ExitCode.FAILURE)
         replicas = rotation_status.rotation_progress(name, rows.status.replicas)
         confirmed = [each for each in replicas.current if each.state != "unknown"]
-        down = [each for each in confirmed if each in users and not each.healthy]
+        confirmed = [each for each in confirmed if not self.slots or each.slot in self.slots]
+        down = [each for each in confirmed if each.workload in self.workloads and not each.healthy]
         lines = (*replicas.details, *(f"{rotation_status.label(e)}: {e.state}" for e in down))
         if replicas.failed:
             return Progress("failed", f"{name}: {replicas.summary}; run {replicas.advice}", lines)

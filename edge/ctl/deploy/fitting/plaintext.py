@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement, secret_files
+from edge import placement, secret_files, secret_values
 from edge.documents import Deployment
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
@@ -144,11 +144,12 @@ def _unsealed(workload: Workload, names: Collection[str], content: DeployContent
 
 def _hosts(plain: DeployContent, targets: SecretSupport) -> dict[str, set[str]]:
     """Return the devices that each workload would run on if it had no encrypted secrets."""
-    secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
-    nodes = [
-        n if n.name in targets.unapproved else replace(n, sealed=n.sealed | secrets, ready=True)
-        for n in targets.nodes
-    ]
+
+    def with_secrets(node: NodeView) -> NodeView:
+        secrets = secret_values.needed_values(plain.name, plain.workloads, node.site, node.name)
+        return replace(node, sealed=node.sealed | secrets, ready=True)
+
+    nodes = [n if n.name in targets.unapproved else with_secrets(n) for n in targets.nodes]
     placed: dict[str, set[str]] = {}
     for slot, node in placement.assign([plain], nodes, targets.current).places.items():
         placed.setdefault(workload_of(slot), set()).add(node)

@@ -2,14 +2,24 @@
 
 from contextlib import suppress
 
-from edge import trust
+from edge import secret_values, trust
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.secrets import approval_prompt, eligibility, handover, registry_logins
+from edge.ctl.secrets import (
+    approval_prompt,
+    eligibility,
+    handover,
+    recipients,
+    registry_logins,
+    sealed,
+    targets,
+)
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.documents import Deployment
-from edge.errors import TrustError
+from edge.errors import ConfigError, TrustError
+
+OLD_PASSWORD_NOTE = "a database keeps its old password until you change it there"  # noqa: S105
 
 
 def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -> SecretChanges:
@@ -33,12 +43,36 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     if is_handover:
         changes = handover.reseal_secrets(distributor, deployment, is_dry=is_dry)
     elif is_dry:
-        return distributor.preview_secret_recipients(deployment)
+        changes = distributor.preview_secret_recipients(deployment)
     else:
         changes = distributor.seal_for_deployment(deployment)
+    changes.notes += _check_changed_per(fleet, deployment, changes.missing)
     for login in logins:
         changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
+
+
+def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str]) -> list[str]:
+    """Return a warning for each secret in use whose ``per`` changes; raise if it lacks a value."""
+    before = fleet.snapshot.newest_revision(deployment.name)
+    if before is None:
+        return []
+    warnings = []
+    for name in sorted({*recipients.secret_names(before)} & {*recipients.secret_names(deployment)}):
+        full = f"{deployment.name}/{name}"
+        old = secret_values.declared_per(before.workloads, name)
+        new = secret_values.declared_per(deployment.workloads, name)
+        if old == new or not sealed.stored_values(fleet.ledger, full, old):
+            continue
+        if unset := [each for each in missing if secret_values.secret_of(each) == full]:
+            problem = f"cannot change `per`: secret {targets.describe_values(unset)} was never set"
+            command = secret_values.set_command(*unset)
+            advice = "use a secret of another name" if old else f"run `{command}` first"
+            raise ConfigError(f"{problem}; {advice}; {OLD_PASSWORD_NOTE}")
+        warnings.append(
+            f"`per` changes, so replicas get other values of {full}; {OLD_PASSWORD_NOTE}"
+        )
+    return warnings
 
 
 def changed_secrets(fleet: Fleet, request: DeployRequest) -> tuple[str, ...] | None:
@@ -47,15 +81,15 @@ def changed_secrets(fleet: Fleet, request: DeployRequest) -> tuple[str, ...] | N
     A new value needs no new revision, so the deploy preview would not show it. Comparing values
     needs the operator's key; a dry run returns None if the key is locked.
     """
-    used = {name for workload in request.workloads for name in workload.secrets}
+    used = {name for e in request.workloads for name in e.secrets if name not in e.secrets_per}
     given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
-    sealed = sorted(given.keys() & fleet.snapshot.boxes.keys())
-    if not sealed:
+    stored = sorted(given.keys() & fleet.snapshot.boxes.keys())
+    if not stored:
         return ()
     if request.is_dry and not fleet.is_key_unlocked:
         return None
     changed = []
-    for name in sealed:
+    for name in stored:
         with suppress(TrustError):  # deploy sets a value that it cannot open again
             box = fleet.snapshot.boxes[name]
             opener = fleet.operator_key.opener

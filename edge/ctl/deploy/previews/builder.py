@@ -17,6 +17,7 @@ from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan, 
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.secrets import targets
 from edge.documents import Deployment, SiteNetwork
 
 
@@ -39,7 +40,10 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         plan,
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
-        secrets=(*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes),
+        secrets=(
+            *(f"secret {name} was never set" for name in targets.describe_missing(sealed.missing)),
+            *sealed.notes,
+        ),
         call_notes=(*plan.call_notes, *(each.problem for each in planned.site_conflicts)),
     )
     plan = replication_plan.add_replication(plan, data_input, approved)

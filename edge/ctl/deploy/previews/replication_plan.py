@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import placement, replicated_data
+from edge import placement, replicated_data, secret_values
 from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
@@ -137,7 +137,7 @@ def _unsuitable_reason(
     if node.is_known and node.data is None:
         return "edge-node or the hub is too old"
     unit = data_moves.replicated_workloads(deployment, workload)
-    needed = {f"{deployment.name}/{name}" for each in unit for name in each.secrets}
+    needed = secret_values.needed_values(deployment.name, unit, node.site, node.name)
     prepared = replace(node, ready=True, sealed=node.sealed | needed)
     if reason := placement.reason(colocation.ask(deployment, workload), prepared, Load()):
         return reason

@@ -1,0 +1,72 @@
+"""Reads the values for `edgectl secret set` from a file, from stdin, or from a folder."""
+
+import codecs
+import sys
+from pathlib import Path
+
+from edge import files
+from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, check_secret_size
+from edge.errors import ConfigError, StoreError
+from edge.names import is_name
+from edge.text_utils import join_truncated
+
+_IGNORED_PREFIXES = (".", "#", "__macosx", "thumbs.db", "desktop.ini")
+_IGNORED_SUFFIXES = ("~", ".bak", ":zone.identifier")
+"""These two match the files that editors and file managers leave behind."""
+
+
+def read_file(source: str) -> bytes:
+    """Return the exact content of a file, or of stdin for ``-``."""
+    if source == "-":
+        return check_secret_size(sys.stdin.buffer.read(MAX_SECRET_BYTES + 1))
+    content = files.read(Path(source), at_most=MAX_SECRET_BYTES + 1)
+    if content is None:
+        raise StoreError(f"cannot read the secret: there is no file {source}")
+    return check_secret_size(content)
+
+
+def read_folder(folder: Path) -> dict[str, bytes]:
+    """Return the values by site or device name; raise with the problems of all files."""
+    values = {}
+    seen: dict[str, Path] = {}
+    problems = []
+    for path in _list_files(folder):
+        target = path.name.partition(".")[0].lower()
+        if not path.is_file():
+            problems.append(f"{path.name}: not a regular file; move it out of the folder")
+        elif not is_name(target):
+            problems.append(f"{path.name}: name the file after a site or device")
+        elif seen.setdefault(target, path) != path:
+            problems.append(f"{path.name}: {seen[target].name} is for {target} too; remove one")
+        else:
+            try:
+                values[target] = check_secret_size(_bare_line(read_file(str(path))))
+            except (ConfigError, StoreError) as error:
+                problems.append(f"{path.name}: {error}")
+    if problems:
+        details = join_truncated(problems, separator="\n  ")
+        raise ConfigError(f"cannot use the files in {folder}; no value was set:\n  {details}")
+    if not values:
+        raise ConfigError(f"cannot find a value in {folder}: add a file for each site or device")
+    return values
+
+
+def _list_files(folder: Path) -> list[Path]:
+    try:
+        paths = sorted(folder.iterdir())
+    except OSError as error:
+        raise StoreError(f"cannot read the folder {folder}: {error.strerror}") from error
+    visible = (path for path in paths if not path.name.lower().startswith(_IGNORED_PREFIXES))
+    return [path for path in visible if not path.name.lower().endswith(_IGNORED_SUFFIXES)]
+
+
+def _bare_line(content: bytes) -> bytes:
+    """Return one line of text as UTF-8, without line ending or BOM; other content is unchanged."""
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    if is_utf16 and b"\0" not in content:  # a binary key can begin like UTF-16
+        return content
+    try:
+        line = content.decode("utf-16" if is_utf16 else "utf-8-sig").rstrip("\r\n")
+    except UnicodeDecodeError:
+        return content
+    return line.encode() if line.expandtabs().isprintable() else content
