@@ -1,6 +1,6 @@
 """Parses ``[values]``: the texts of ``@{key}`` placeholders, with overrides by site or device."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -15,6 +15,7 @@ from edge.placement.substitution import NODE_LABEL, SITE_LABEL
 from edge.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
+SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"
 Overrides = dict[str, dict[str, str]]
 """Key → name of a site or device → text."""
 
@@ -110,3 +111,12 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
         near = closest_match(unused[0], used)
         advice = f"did you mean {near}?" if near else f"write @{{{unused[0]}}} in `env` or `files`"
         yield f"warning: no workload uses these values: {join_truncated(unused)}; {advice}"
+
+
+def size_advice(workloads: Sequence[Workload]) -> str:
+    """Return how to shrink a deployment that consists mainly of values; "" for any other."""
+    size = len(msgspec.json.encode([each.value_tables for each in workloads]))
+    if 2 * size < len(msgspec.json.encode(workloads)):
+        return ""
+    users = join_truncated(each.name for each in workloads if each.value_tables)
+    return f"values take {size} bytes, with a copy in each of {users}; {SIZE_ADVICE}"

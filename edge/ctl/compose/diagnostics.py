@@ -14,6 +14,9 @@ from edge.errors import ManifestError
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
 
+SPREAD_OVER_SITE_NOTICE = (
+    "the services may run on different devices of a site, and volumes are not shared between them"
+)
 NOT_COLOCATED_NOTICE = (
     "the services differ in replicas or failover, so they may run on different"
     " devices: depends_on is ignored and volumes are not shared between devices;"

@@ -19,7 +19,7 @@ from edge.ctl.output import toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
-from edge.manifest import Draft, Manifest, builds, folder_archives, parser
+from edge.manifest import Draft, Manifest, builds, folder_archives, parser, values
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
@@ -46,13 +46,14 @@ def convert_and_validate(
     """Convert a Compose file; raise the same errors as `load_compose`."""
     result, parsed = _load_with_fallback(text, file, files, options)
     unsent = diagnostics.unsent_folder_warnings(parsed.local_folders)
-    return msgspec.structs.replace(result, notices=(*result.notices, *unsent))
+    return msgspec.structs.replace(result, notices=(*result.notices, *parsed.notices, *unsent))
 
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files and notices."""
     result, parsed = _load_with_fallback(text, file, files, options)
-    return builds.with_secret_defaults(replace(parsed, notices=result.notices), result.variables)
+    parsed = replace(parsed, notices=(*result.notices, *parsed.notices))
+    return builds.with_secret_defaults(parsed, result.variables)
 
 
 def _load_with_fallback(
@@ -90,6 +91,9 @@ def _convert(
         advice = "mount large settings as files instead"
         tables = cast("dict[str, object]", result.content["workload"])
         largest = result.origins["workload", max(tables, key=lambda name: len(str(tables[name])))]
+        if len(str(result.content.get("values", ""))) > len(str(tables)):
+            largest = result.origins["values",]
+            advice = values.SIZE_ADVICE
         raise largest.error(f"{problem} (limit: {MAX_MANIFEST_BYTES}); {advice}")
     return msgspec.structs.replace(
         result, notices=(*result.notices, *_override_notices(file, options))
@@ -191,7 +195,9 @@ def _check_signable(parsed: Manifest, result: ConversionResult) -> None:
     if (size := sum(sizes.values())) > PAYLOAD_MAX:
         problem = f"cannot deploy {size} bytes: a deployment holds at most {PAYLOAD_MAX}"
         largest = result.origins["workload", max(sizes, key=sizes.__getitem__)]
-        raise largest.error(f"{problem}; put this service's mounted files into its image")
+        advice = values.size_advice([each.template for each in parsed.workloads])
+        advice = advice or "put this service's mounted files into its image"
+        raise largest.error(f"{problem}; {advice}")
 
 
 def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:

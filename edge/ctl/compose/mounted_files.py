@@ -12,6 +12,7 @@ import msgspec
 
 from edge import folders
 from edge.ctl.compose import readings
+from edge.ctl.compose.extension import has_placeholder
 from edge.ctl.compose.models import (
     ComposeProject,
     FolderMount,
@@ -136,7 +137,13 @@ def template_notices(own: Sequence[Translation], project: ComposeProject) -> Ite
     for field in manifest_fields(own):
         if "x-edge" in field.at.path:
             continue
-        if not any(map(is_template, _mounted_entries(field, own, project))):
+        templates = [each for each in _mounted_entries(field, own, project) if is_template(each)]
+        if not templates:
+            continue
+        keys = project.placeholder_keys
+        if any(has_placeholder(each.text, keys) for each in templates) and not project.is_legacy():
+            advice = "mount a template with `x-edge: { files: { TARGET: FILE } }` instead"
+            yield Notice(f"warning: values are not inserted into {field.value}; {advice}", field.at)
             continue
         problem = f"warning: @{{…}} in {field.value} is not replaced with a device's label"
         if isinstance(field, FolderMount) and project.is_legacy():

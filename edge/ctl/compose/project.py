@@ -3,11 +3,13 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 
 import msgspec
 
 from edge.ctl.compose import (
     diagnostics,
+    extension,
     loading,
     mistakes,
     mounted_files,
@@ -56,9 +58,6 @@ from edge.manifest.line_numbers import KeyPath
 from edge.manifest.swarm import SwarmPlacement
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
-TUTTI_EXTENSION_KEY = "x-edge"
-CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
-"""The keys of the top-level ``x-edge`` that control the conversion, and are no manifest keys."""
 KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
@@ -133,13 +132,15 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         reading=_chosen_reading(top),
         deployed_reading=request.options.deployed_reading,
         node=request.options.node,
-        extension=_top_level_extension(top),
+        extension=extension.read_manifest_keys(top),
+        placeholder_keys=extension.placeholder_keys(top),
+        split_secrets=extension.secret_declarations(top),
         variables=loaded.variables,
         files=files,
         sources=loaded.sources,
         secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
     )
-    is_stack_file = stack_files.is_stack_file(top, services)
+    is_stack_file = stack_files.is_stack_file(top, services, project.split_secrets)
     project = msgspec.structs.replace(project, is_swarm=is_stack_file and not project.is_legacy())
     result = _convert_services(project, loaded)
     differences = (stack.LEGACY_BEHAVIOUR,) if is_stack_file else ()
@@ -160,7 +161,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
 
 
 def _chosen_reading(top: YamlCursor) -> str:
-    at = top.get(TUTTI_EXTENSION_KEY, readings.KEY)
+    at = top.get(extension.KEY, readings.KEY)
     if at is not None and at.text() not in {readings.LEGACY, readings.CURRENT}:
         raise at.invalid_value_error(f"write {readings.LEGACY} or {readings.CURRENT}")
     return "" if at is None else at.text()
@@ -217,9 +218,11 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     for own in outcomes.values():
         own += [*mounted_files.template_notices(own, project)]
     outcomes = ports.assign_host_ports(outcomes, project.name)
+    _check_split_secrets(outcomes, project)  # before a secret is renamed
     outcomes = passwords.disambiguate_secret_names(outcomes)
     outcomes = mounted_files.fit_folders(outcomes, project)
     outcomes = sealing.move_credentials_to_secrets(outcomes, project)
+    _check_split_secrets(outcomes, project)
     outcomes = {name: [*mounted_files.choose_keys(own, project)] for name, own in outcomes.items()}
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
@@ -228,7 +231,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     if problems:
         raise diagnostics.combine_errors(problems)
     tables: dict[str, dict[str, object]] = {}
-    places: dict[KeyPath, YamlCursor] = {}
+    places = extension.find_origins(top)
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
         table, origins = build_workload_table(own)
         tables[workload] = table
@@ -240,18 +243,15 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     tables = {name: _in_written_order(table) for name, table in tables.items()}
     head: dict[str, object] = {"name": project.name}
     if len(tables) > 1:  # they share folders, and wait for each other
-        head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
+        head["together"] = replication.can_share_device(tables.values())
     head |= {**swarm.head, **project.extension}
-    if not head.get("together"):
+    # Earlier releases refused `every` under `x-edge`, and ignored the order of separate services.
+    if not (head.get("together") or _services_with(project, "every")):
         for item in tables.values():
             item.pop("needs", None)
-    is_split = len(tables) > 1 and not head["together"] and "together" not in project.extension
     notices = [*diagnostics.format_notices(tagged)]
-    split_notice = (
-        stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
-    )
-    if is_split:
-        notices.append(split_notice)
+    if len(tables) > 1 and not head["together"] and "together" not in project.extension:
+        notices.append(_split_notice(project))
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
@@ -263,14 +263,34 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     )
 
 
+def _check_split_secrets(
+    outcomes: Mapping[str, Sequence[Translation]], project: ComposeProject
+) -> None:
+    """Raise if the file has one value for a secret that has a value for each site or device."""
+    for each in chain.from_iterable(outcomes.values()):
+        if isinstance(each, SecretSource) and each.name in project.split_secrets:
+            problem = f"cannot give the whole fleet one value of {each.name}, which has `per`"
+            variable = f"`x-edge: {{ secrets: {{ {each.name}: $$VARIABLE }} }}`"
+            advice = f"declare a secret file as `external: true`, and a variable as {variable}"
+            raise each.at.error(f"{problem}: {advice}")
+
+
+def _services_with(project: ComposeProject, key: str) -> list[str]:
+    """Return the workload names of the services that set a key under ``x-edge``."""
+    services = project.services.items()
+    return [project.workloads[n] for n, at in services if stack_files.find(at, extension.KEY, key)]
+
+
+def _split_notice(project: ComposeProject) -> str:
+    if _services_with(project, "every"):
+        return diagnostics.SPREAD_OVER_SITE_NOTICE
+    return stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
+
+
 def _with_replication_defaults(
     project: ComposeProject, swarm: stack.Stack
 ) -> dict[str, dict[str, object]]:
-    explicit = [
-        project.workloads[name]
-        for name, at in project.services.items()
-        if stack_files.find(at, TUTTI_EXTENSION_KEY, "failover") is not None
-    ]
+    explicit = _services_with(project, "failover")
     together = {**swarm.head, **project.extension}.get("together")
     return replication.with_default_failover(swarm.tables, explicit, together)
 
@@ -302,24 +322,13 @@ def _translate(
     return normalisation.normalise_settings(outcomes), errors
 
 
-def _top_level_extension(top: YamlCursor) -> dict[str, object]:
-    """Return the manifest fields in the top-level ``x-edge``."""
-    entries = top.get_or_empty(TUTTI_EXTENSION_KEY).mapping_entries()
-    return {key: each.to_python() for key, each in entries.items() if key not in CONVERTER_KEYS}
-
-
-def _colocation_key(table: Mapping[str, object]) -> str:
-    """Return a workload's replica and failover settings, which must match to share a device."""
-    return repr([table.get(key) for key in ("replicas", "every", "failover", "rejoin")])
-
-
 def _translate_extension(service: ComposeService) -> Iterator[Translation]:
     """Yield a service's default placement, and the manifest fields in ``x-edge``."""
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:
         yield ManifestField(("require", NODE_LABEL), service.project.node, service.at)
-    for key, value in service.at.get_or_empty(TUTTI_EXTENSION_KEY).mapping_entries().items():
-        if key in CONVERTER_KEYS:
+    for key, value in service.at.get_or_empty(extension.KEY).mapping_entries().items():
+        if key in {*extension.CONVERTER_KEYS, "values"}:
             raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")
         if value.is_map:
             if key == "replicate":  # even an empty mapping enables it

@@ -1,4 +1,4 @@
-"""Chooses the failover mode of a Compose project in which a service sets ``replicate``.
+"""Chooses the failover mode of a Compose project, and whether its services share a device.
 
 Compose services do not fail over by default, because their data would stay behind. With
 ``replicate`` it does not, so they get the manifest's default.
@@ -7,25 +7,50 @@ Compose services do not fail over by default, because their data would stay behi
 from collections.abc import Collection, Mapping
 
 Table = dict[str, object]
+COLOCATION_KEYS = ("every", "failover", "rejoin")
+
+
+def can_share_device(tables: Collection[Table], keys: Collection[str] = COLOCATION_KEYS) -> bool:
+    """Return whether services have the same replica count, and the same value for these keys."""
+    if any("every" in each and each.get("replicas", 1) != 1 for each in tables):
+        return False  # the replicas of a site are spread over its devices
+    if all(each.get("every") == "site" for each in tables):
+        keys = (*keys, "sites")  # a group runs only at the sites that its members have in common
+    return len({repr([each.get("replicas", 1), *map(each.get, keys)]) for each in tables}) == 1
 
 
 def with_default_failover(
     tables: Mapping[str, Table], explicit: Collection[str], together: object
 ) -> dict[str, Table]:
-    """Return the workload tables with the failover mode that replication implies.
+    """Return the workload tables with the failover mode that replication or a group implies.
 
     ``explicit`` names the workloads that set ``failover`` under ``x-edge``. ``together`` is the
     project's own setting, or None. Services that share a device get the same mode, because
     different modes would separate them.
     """
+    active = (tables[name] for name in explicit if tables[name].get("replicas") != 0)
+    strict = [each for each in active if each["failover"] == "strict"]
+    if strict and together is True:
+        return _as_strict_group(tables, explicit, strict)
     replicated = {name for name, e in tables.items() if e.get("replicate", False) is not False}
     if not replicated:
         return dict(tables)
     if together is None:
-        keys = ("replicas", "every", "rejoin")
-        together = len({repr([table.get(key) for key in keys]) for table in tables.values()}) == 1
+        together = can_share_device(tables.values(), ("every", "rejoin"))
     modes = {str(tables[name]["failover"]) for name in explicit}
     is_one_unit = together and len(modes) <= 1 and "strict" not in modes
     mode = min(modes, default="available") if is_one_unit else "available"
     changed = (set(tables) if is_one_unit else replicated) - set(explicit)
     return {name: e | {"failover": mode} if name in changed else e for name, e in tables.items()}
+
+
+def _as_strict_group(
+    tables: Mapping[str, Table], explicit: Collection[str], strict: Collection[Table]
+) -> dict[str, Table]:
+    """Give the services without a failover mode the settings of the ``strict`` ones."""
+    keys = ("lease", "rejoin")
+    shared = {key: each[key] for each in strict for key in keys if key in each}
+    return {
+        name: table if name in explicit else shared | table | {"failover": "strict"}
+        for name, table in tables.items()
+    }

@@ -60,7 +60,11 @@ def read_rules(top: YamlCursor, folder: str, names: Collection[str]) -> SecretRu
 
 def _read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
     entries = {}
-    for entry in top.get_or_empty("x-edge", key).as_list():
+    at = top.get_or_empty("x-edge", key)
+    listed = (at,) if at.is_map else at.as_list()
+    for entry in listed:
+        if entry.is_map and key == SECRET_KEY:
+            continue  # see `extension.secret_declarations`
         text = entry.text().strip()
         name = posixpath.normpath(text)
         if not text or name.partition("/")[0] in {"", "..", "~"}:

@@ -1,9 +1,10 @@
 """Recognises a Swarm stack file by the keys that Docker Compose ignores or rejects."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from edge.ctl.compose.document.nodes import MapNode, ScalarNode, YamlCursor
+from edge.ctl.compose.service import syntax
 
 SWARM_DEPLOY_KEYS = ("endpoint_mode", "labels", "placement", "rollback_config", "update_config")
 GLOBAL_MODES = ("global", "global-job")
@@ -13,12 +14,22 @@ TEMPLATE = re.compile(r"\{\{-? *\.((?:Node|Service|Task)\.[A-Za-z.]+) *-?\}\}")
 MAX_SCANNED_YAML_NODES = 1000
 
 
-def is_stack_file(top: YamlCursor, services: Mapping[str, YamlCursor]) -> bool:
-    """Return whether a file uses a Swarm-only key. Malformed values never raise."""
+def is_stack_file(
+    top: YamlCursor, services: Mapping[str, YamlCursor], split_secrets: Collection[str] = ()
+) -> bool:
+    """Return whether a file uses a Swarm-only key. Malformed values never raise.
+
+    The ``split_secrets`` have a value for each site or device, and so are external in any file.
+    """
+    secrets = (
+        each
+        for each in _definitions(top, "secrets")
+        if syntax.to_manifest_name(str(each.path[-1])) not in split_secrets
+    )
     return (
         any(map(_is_swarm_service, services.values()))
         or any(text_at(each, "driver") == "overlay" for each in _definitions(top, "networks"))
-        or any(map(is_external, (*_definitions(top, "configs"), *_definitions(top, "secrets"))))
+        or any(map(is_external, (*_definitions(top, "configs"), *secrets)))
     )
 
 

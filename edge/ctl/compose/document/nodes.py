@@ -7,7 +7,7 @@ costs no memory; a `YamlCursor` records the path by which a node was reached.
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
 
@@ -219,12 +219,12 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             raise self.invalid_value_error("write a number")
         return float(self.text())
 
-    def to_python(self) -> object:
-        """Return the subtree as Python values, by the YAML 1.2 core schema."""
+    def to_python(self, read_scalar: "Callable[[YamlCursor], object] | None" = None) -> object:
+        """Return the subtree as Python values; scalars default to the YAML 1.2 core schema."""
         count = sum(1 for _ in self.walk_descendants(MAX_COPIED_YAML_NODES))
         if count >= MAX_COPIED_YAML_NODES:
             raise self.error(f"cannot use more than {MAX_COPIED_YAML_NODES} values here")
-        return _to_python(self)
+        return _to_python(self, read_scalar or _typed_scalar)
 
     def walk_descendants(self, limit: int) -> Iterator["YamlCursor"]:
         """Yield this node and its descendants, at most ``limit`` of them."""
@@ -240,11 +240,17 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             raise self.error(f"too many entries: {count}, but at most {limit} are allowed")
 
 
-def _to_python(cursor: YamlCursor) -> object:
+def _to_python(cursor: YamlCursor, read_scalar: Callable[[YamlCursor], object]) -> object:
     if cursor.is_map:
-        return {key: _to_python(each) for key, each in cursor.lenient_entries().items()}
+        return {
+            key: _to_python(each, read_scalar) for key, each in cursor.lenient_entries().items()
+        }
     if cursor.is_list:
-        return [_to_python(each) for each in cursor.lenient_items()]
+        return [_to_python(each, read_scalar) for each in cursor.lenient_items()]
+    return read_scalar(cursor)
+
+
+def _typed_scalar(cursor: YamlCursor) -> object:
     text = cursor.text()
     if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
         return text

@@ -86,8 +86,10 @@ def _secrets(service: ComposeService) -> Iterator[Translation]:
         elif (variable := source.get("environment")) is not None:
             yield SecretSource(name=secret, text=_variable(project, variable), at=at)
         else:
-            full_name = f"{project.name}/{secret}"
-            yield Notice(f"set this secret's value with: edgectl secret set {full_name}", at)
+            command = f"edgectl secret set {project.name}/{secret}"
+            if per := stack_files.text_at(project.split_secrets.get(secret), "per"):
+                command += f" --{per} NAME"
+            yield Notice(f"set this secret's value with: {command}", at)
 
 
 def _is_on_device(project: ComposeProject, file: YamlCursor) -> bool:

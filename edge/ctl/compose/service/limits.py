@@ -75,7 +75,9 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
 
 def _replicas(service: ComposeService) -> Iterator[Translation]:
     at = service.get("deploy", "replicas") or service.get("scale")
-    yield ManifestField(("replicas",), 1 if at is None else at.as_int(), at or service.at)
+    count = 1 if at is None else at.as_int()
+    if count != 1 or service.get("x-edge", "every") is None:
+        yield ManifestField(("replicas",), count, at or service.at)
 
 
 def _security(service: ComposeService) -> Iterator[Translation]:

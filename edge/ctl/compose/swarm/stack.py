@@ -198,10 +198,12 @@ def _uses_routing_mesh(service: _Service) -> bool:
         problem = "only the devices that run this service publish its ports"
         advice = "for the routing mesh, remove `mode: host` and the address from all of them"
         service.notify(f"{problem}; {advice}", at)
-    if not local and text_at(service.deploy("update_config", "order")) == "start-first":
+    starts_first = text_at(service.deploy("update_config", "order")) == "start-first"
+    if starts_first and not local and not service.overrides("order"):
         effect = "a replica that publishes a port stops before its replacement starts"
         if service.table.get("replicas") == 1 and service.mode not in GLOBAL_MODES:
             effect += "; to avoid downtime, run two replicas on two devices"
+            effect += ", or write `x-edge: { order: start-first }`"
         service.notify(effect, at)
     return not local
 
@@ -242,7 +244,10 @@ def _are_independent(
     return (
         any(each.fails_over or each.is_global for each in placements.values())
         or len(selectors) + has_own_selector > 1
-        or (not is_pinned and any(e.table.get("replicas") not in (0, 1) for e in services.values()))
+        or (
+            not is_pinned
+            and any(e.table.get("replicas", 1) not in (0, 1) for e in services.values())
+        )
     )
 
 

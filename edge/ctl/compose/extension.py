@@ -1,0 +1,84 @@
+"""Reads the manifest keys under the top-level ``x-edge``, such as ``values`` and ``secret``."""
+
+import re
+from collections.abc import Collection
+
+from edge.ctl.compose import readings, secret_rules, stack_files
+from edge.ctl.compose.document.nodes import MAX_COPIED_YAML_NODES, ScalarNode, YamlCursor
+from edge.ctl.compose.service import syntax
+from edge.manifest.line_numbers import KeyPath
+from edge.placement.substitution import NODE_LABEL, SITE_LABEL
+
+KEY = "x-edge"
+CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
+"""The keys that control the conversion. Only the mappings under ``secret`` reach the manifest."""
+PLACEHOLDER_IN_SECRET = (
+    "values are not inserted into secrets; use a secret with `per`, or list the variable under"  # noqa: S105
+    " `public` in the top-level `x-edge`"
+)
+_OPENING = re.compile(r"@\{(?:([^{}\n]*)\})?")
+
+
+def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
+    """Return the top-level keys of the manifest."""
+    table = {
+        key: each.to_python(_value_text) if key == "values" else each.to_python()
+        for key, each in top.get_or_empty(KEY).mapping_entries().items()
+        if key not in CONVERTER_KEYS
+    }
+    if secrets := secret_declarations(top):
+        table["secret"] = {name: each.to_python() for name, each in secrets.items()}
+    return table
+
+
+def _value_text(at: YamlCursor) -> str:
+    """Return a scalar as written, so that ``1.10``, ``007`` and ``no`` keep their spelling."""
+    text = at.text()
+    if isinstance(at.node, ScalarNode) and at.node.variables:
+        return at.node.text
+    if at.is_empty:
+        raise at.error('cannot use a key without a value: write text in quotes, or ""')
+    return text
+
+
+def find_origins(top: YamlCursor) -> dict[KeyPath, YamlCursor]:
+    """Return the position in the Compose file of each path under the top-level manifest keys."""
+    entries = top.get_or_empty(KEY).mapping_entries().values()
+    origins = {e.path[1:]: e for at in entries for e in at.walk_descendants(MAX_COPIED_YAML_NODES)}
+    return origins | {("secret", name): at for name, at in secret_declarations(top).items()}
+
+
+def secret_declarations(top: YamlCursor) -> dict[str, YamlCursor]:
+    """Return the entries of the manifest's ``[secret]``, by the secret's name in the manifest."""
+    for name, each in top.get_or_empty("secrets").lenient_entries().items():
+        if misplaced := stack_files.find(each, KEY, "per"):
+            advice = f"write `secret: {{ {name}: {{ per: … }} }}` under the top-level `x-edge`"
+            raise misplaced.error(f"cannot use `per` here: {advice}")
+    at = top.get_or_empty(KEY, secret_rules.SECRET_KEY)
+    declarations = {}
+    for table in (at, *at.lenient_items()):
+        for name, each in table.lenient_entries().items():
+            secret = syntax.to_manifest_name(name)
+            if secret in declarations:
+                raise each.error(f"cannot declare the secret {secret} twice: remove one entry")
+            declarations[secret] = each
+    return declarations
+
+
+def placeholder_keys(top: YamlCursor) -> frozenset[str]:
+    """Return the keys that ``environment`` may use as placeholders; none without ``values``."""
+    values = top.get(KEY, "values")
+    if values is None:
+        return frozenset()
+    leaves = (each for each in values.walk_descendants(MAX_COPIED_YAML_NODES) if each.is_scalar)
+    return frozenset({SITE_LABEL, NODE_LABEL, *(str(each.path[-1]) for each in leaves)})
+
+
+def to_template(text: str, keys: Collection[str]) -> str:
+    """Escape each ``@{`` in a text, except in the placeholders of these keys."""
+    return _OPENING.sub(lambda mark: mark[0] if mark[1] in keys else f"@{mark[0]}", text)
+
+
+def has_placeholder(text: str, keys: Collection[str]) -> bool:
+    """Return whether a text has the placeholder of one of these keys."""
+    return bool(keys) and any(mark[1] in keys for mark in _OPENING.finditer(text))
