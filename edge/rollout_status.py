@@ -9,6 +9,8 @@ from edge.runs import dependencies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
 
+MAX_SITES_IN_DETAIL = 5
+"""With more sites, plans and progress are summarised by site."""
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
 ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
 """The phases during and after a rollback."""

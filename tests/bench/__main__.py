@@ -2,8 +2,8 @@
 
 The benchmarks measure the packaged programs, which are built first if the source has changed.
 Without a name, list the benchmarks. The report goes to stdout and progress to stderr; ``-o json``
-includes every sample. A missed target of the floating address makes the exit code 1. Other misses
-are only reported.
+includes every sample. A missed target of the floating address or the shops makes the exit code 1.
+Other misses are only reported.
 """
 
 import argparse
@@ -35,6 +35,7 @@ BENCHES = {
     "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
     "data_moves": "downtime of a database in a drain, compared with its own stop and start",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
+    "shops": "duration of edgectl plan and of generating secrets for 50 and 500 shops",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
     "scale": "enrolment, deploys, listings and restarts with up to 10,000 devices",

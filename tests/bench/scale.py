@@ -148,7 +148,7 @@ class Meter:
             time.sleep(POLL_INTERVAL)
             return usage.own_cpu(self.hub) - before < BUSY * POLL_INTERVAL
 
-        _wait_until("the hub is idle", is_idle, 0.0)
+        wait_until("the hub is idle", is_idle, 0.0)
 
     def _used(self) -> dict[tuple[str, int], float]:
         pids = {"hub": self.hub, "broker": self.broker, "devices": os.getpid()}
@@ -194,7 +194,7 @@ def _enrol(meter: Meter, stage: FakeDeviceRunner) -> None:
     crowd = SimulatedFleet(meter.devices, DEVICES_PER_SITE, meter.tally)
     with meter.work("enrolment"):
         crowd.join(stage)
-        _wait_until("all devices know their peers", crowd.is_whole)
+        wait_until("all devices know their peers", crowd.is_whole)
 
 
 def _deploy(meter: Meter, what: str, image: str) -> None:
@@ -244,7 +244,7 @@ def _restart(meter: Meter, what: str, begin: Callable[[], None]) -> None:
 
     with meter.work(what):
         begin()
-        _wait_until("all devices are back", is_over, PROBE_INTERVAL)
+        wait_until("all devices are back", is_over, PROBE_INTERVAL)
     meter.record_memory(what)
 
 
@@ -252,7 +252,7 @@ def _edgectl(*argv: str) -> str:
     return measure.run((*measure.EDGECTL, *argv))
 
 
-def _wait_until(
+def wait_until(
     description: str, condition: Callable[[], bool], every: float = POLL_INTERVAL
 ) -> None:
     end = time.monotonic() + TIMEOUT

@@ -20,12 +20,24 @@ import msgspec
 
 from edge import documents, envelope, tls, topics
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.documents import Assignment, Document, Member, Plan, Report, Trust, Voucher, schemas
+from edge.documents import (
+    Assignment,
+    Deployment,
+    Document,
+    Member,
+    Plan,
+    Report,
+    Trust,
+    Voucher,
+    schemas,
+)
 from edge.errors import Unreachable
-from edge.model import Held, Neighbour, ReplicaStatus
+from edge.model import Held, Neighbour, ReplicaStatus, Workload
+from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
+from edge.secret_files import SECRET_FILES_FEATURE
 from edge.telemetry import messages
 from edge.trust.device_rules import device_id
 from node.failover.reporting.site_view import MAX_NEIGHBOURS_PER_REPORT
@@ -43,7 +55,8 @@ TRIES = 5
 ENROLMENTS, HANDSHAKES = 20, 64  # at once
 HOUR = 3600.0
 UNVERIFIED_TLS = tls.unverified_context()
-CAPABILITIES = schemas.encode_capabilities(schemas.newest_schema())
+FEATURES = (REPLICATION_FEATURE, VERSIONS_FEATURE, SECRET_FILES_FEATURE)
+CAPABILITIES = schemas.encode_capabilities(schemas.newest_schema(), features=FEATURES)
 RNG = Random(1)
 
 
@@ -59,11 +72,15 @@ class Device:
         self._held: dict[str, Held] = {}
         self._replicas: tuple[ReplicaStatus, ...] = ()
         self.neighbours: tuple[Neighbour, ...] = ()
+        self._revisions: dict[tuple[str, int], Deployment] = {}
+        self.name = name
+        self.site = ""
         self._seq = 0
         self._is_due = False
 
     def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
         """Enrol in a fleet that the device already trusts; return its MQTT settings."""
+        self.site = voucher.site
         key = SigningKey(a.seed(f"tls {self._name}"))
         seal = OpeningKey(a.seed(f"seal {self._name}")).public
         keys = documents.DeviceKeys(
@@ -99,6 +116,14 @@ class Device:
         self._later(RNG.uniform(0, LAN_PROFILE.report_every), self._report_periodically)
         await self._line.run(RNG, handshakes)
 
+    def workloads(self, version: int) -> dict[str, Workload]:
+        """Return the received workload of each replica that is assigned this revision."""
+        return {
+            each.slot: self._revisions[each.deployment, version].workloads_by_name[each.workload]
+            for each in self._replicas
+            if each.version == version
+        }
+
     def _on_connect(self) -> None:
         self._line.subscribe(topics.for_node(self._fleet, self._name))
         status = topics.status(self._fleet, self._name)
@@ -118,10 +143,12 @@ class Device:
         """Store a document; return whether it calls for a report."""
         document, held = _decode(data)
         before = self._held.get(held.stream)
-        is_other_device = isinstance(document, Member) and document.device != self._id
+        is_other_device = isinstance(document, Member | Report) and document.device != self._id
         if is_other_device or (before and before.version >= held.version):
             return False
         self._held[held.stream] = held
+        if isinstance(document, Deployment):
+            self._revisions[document.name, document.version] = document
         if isinstance(document, Assignment):
             self._replicas = _running(document)
             self._tally.update({f"version {e.version}" for e in document.replicas})
@@ -173,33 +200,39 @@ class Device:
 class SimulatedFleet:
     """Simulated devices with join tokens for the current fleet, in sites of equal size."""
 
-    def __init__(self, devices: int, at_each_site: int, tally: Counter[str]) -> None:
+    def __init__(
+        self, devices: int, at_each_site: int, tally: Counter[str], roles: tuple[str, ...] = ("",)
+    ) -> None:
+        """The devices get the ``roles`` in turn, as a label and in their names."""
         self._key = SigningKey(a.seed("join"))
         self._sites = Counter(each // at_each_site for each in range(devices))
+        self._groups = [(e // at_each_site, roles[e % len(roles)]) for e in range(devices)]
         with open_fleet() as opened:
-            self._vouchers = [self._voucher(opened, each) for each in self._sites]
-            opened.submit(*self._vouchers)
-        self._devices = [Device(f"n{e}", opened.trusted_keys, tally) for e in range(devices)]
+            self._vouchers = {e: self._voucher(opened, *e) for e in sorted(set(self._groups))}
+            opened.submit(*self._vouchers.values())
+        names = (f"{role}-{n}" if role else f"n{n}" for n, (_, role) in enumerate(self._groups))
+        self.devices = [Device(name, opened.trusted_keys, tally) for name in names]
 
     def join(self, stage: FakeDeviceRunner) -> None:
         """Enrol all devices and start their connections."""
-        vouchers = (self._vouchers[each] for each in self._sites.elements())
+        vouchers = (self._vouchers[each] for each in self._groups)
         handshakes = asyncio.Semaphore(HANDSHAKES)
         with ThreadPoolExecutor(ENROLMENTS) as pool:
-            all_settings = pool.map(Device.enrol, self._devices, vouchers, repeat(self._key))
-            for device, settings in zip(self._devices, all_settings, strict=True):
+            all_settings = pool.map(Device.enrol, self.devices, vouchers, repeat(self._key))
+            for device, settings in zip(self.devices, all_settings, strict=True):
                 stage.perform(device.run(settings, handshakes))
 
     def is_whole(self) -> bool:
         """Return whether every device knows all its peers."""
         pairs = sum(size * (size - 1) for size in self._sites.values())
-        return sum(len(each.neighbours) for each in self._devices) == pairs
+        return sum(len(each.neighbours) for each in self.devices) == pairs
 
-    def _voucher(self, opened: Fleet, site: int) -> Voucher:
+    def _voucher(self, opened: Fleet, site: int, role: str) -> Voucher:
         now = opened.now()
         return Voucher(
             fleet=opened.context.fleet,
-            id=f"v-s{site}",
+            id=f"v-s{site}{role}",
+            labels={"role": role} if role else {},
             key=self._key.public,
             site=f"s{site}",
             uses=self._sites[site],
@@ -229,6 +262,7 @@ def _running(assignment: Assignment) -> tuple[ReplicaStatus, ...]:
             since=time.time(),
             state="running",
             healthy=True,
+            proved=True,
         )
         for each in assignment.replicas
     )

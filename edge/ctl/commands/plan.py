@@ -19,7 +19,7 @@ from edge.ctl.options import (
     scope_options,
 )
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.errors import EdgeError
 
 if TYPE_CHECKING:
@@ -35,17 +35,19 @@ EXIT_CODE_OPTION = click.option(
 
 @click.command()
 @input_files.file_argument
+@click.option("--site", metavar="NAME", help="List the replicas and values of this site only.")
 @EXIT_CODE_OPTION
 @as_written_option
 @scope_options
 @compose_options
 @global_options
-def plan(
+def plan(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     file: Path | None,
     *,
     compose: ComposeOptions,
     scope: str | None,
+    site: str | None,
     exit_code: bool,
 ) -> None:
     """Show what deploying FILE would change, and any problems.
@@ -56,13 +58,19 @@ def plan(
     with errors_exit_as_failure(exit_code=exit_code):
         file, compose = input_files.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        from edge.ctl.deploy.previews import data_warnings, download_sizes, plan_text
+        from edge.ctl.deploy.previews import by_site, data_warnings, download_sizes, plan_text
 
         fleet.requested_scope = scope
         drafts, settings = _plan_drafts(fleet, file, compose)
         plans = [download_sizes.plan_with_download_sizes(fleet, each) for each in drafts]
+        shown = plans
+        if site is not None:
+            if all(row.site != site for row in fleet.snapshot.nodes()):
+                raise not_found(f"there is no site {site!r}; see `edgectl get nodes`")
+            pairs = zip(plans, drafts, strict=True)
+            shown = [by_site.only_site(each, draft.impact_input, site) for each, draft in pairs]
     render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
-    _show(opts, file, [render(each) for each in plans])
+    _show(opts, file, [render(each) for each in shown])
     for draft in drafts:
         if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
             terminal.print_message(warning)

@@ -48,17 +48,17 @@ def plan_failover(
         for site in rest & ledger.voters.keys()
     }
     inputs = msgspec.structs.replace(inputs, voters=names, lost_voters=lost)
+    approved = voters.approved_devices_by_site(ledger) if initial else {}
     return FailoverPlan(
         documents=tuple(next_voter_list_document(fleet, site, initial[site]) for site in initial),
-        voters=tuple(_describe_voters(fleet, site, names[site]) for site in initial),
+        voters=tuple(_describe_voters(site, names[site], len(approved[site])) for site in initial),
         predictions=prediction.describe_failover(inputs),
         movable_lan_workloads=tuple(prediction.movable_lan_workloads(inputs)),
     )
 
 
-def _describe_voters(fleet: Fleet, site: str, names: tuple[str, ...]) -> str:
+def _describe_voters(site: str, names: tuple[str, ...], devices: int) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
-    devices = len(voters.approved_site_devices(fleet.ledger, site))
     summary = f"{', '.join(names)} will be the voters of site {site} (its failover quorum)"
     return "; ".join((summary, *voters.voter_quorum_messages(len(names), devices)[1:]))
 

@@ -9,6 +9,7 @@ consistent.
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import replicated_data
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
@@ -21,7 +22,6 @@ from edge.text_utils import format_reasons, join_truncated, names_by_reason
 
 TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"
-MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
 
 
 class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +48,11 @@ class Prediction(msgspec.Struct, frozen=True):
 
     text: str
     warning: str = ""
+    workload: str = ""
+    site: str = ""
+    """The site that the prediction is for; "" if it holds at all sites."""
+    risk: str = ""
+    """Any problem, in a few words that are the same at all sites that have it."""
 
     @property
     def lines(self) -> list[str]:
@@ -65,7 +70,7 @@ def describe_failover(inputs: FailoverInput) -> tuple[Prediction, ...]:
             for name, slots in own.items():
                 placed.setdefault(name, []).append((simulator, slots))
     return tuple(
-        Prediction(f"{workload.name}: {each.text}", each.warning)
+        replace(each, text=f"{workload.name}: {each.text}", workload=workload.name)
         for workload in inputs.deployment.workloads
         for each in _describe_workload(inputs, workload, placed.get(workload.name, []))
     )
@@ -120,17 +125,26 @@ def _describe_workload(
         yield Prediction("no failover; if its device goes down, the replica waits for it to return")
     else:
         owner = replicated_data.replicating_workload(inputs.deployment, workload)
-        for simulator, slots in placed[:MAX_SITES_SHOWN]:
+        for simulator, slots in placed:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
             can_move, moves = _describe_moves(simulator, slots)
             if owner and owner.replicate and can_move:
                 moves = _describe_copy(simulator.site, slots[0], owner.replicate.max_lag)
             on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
-            yield Prediction(at + on_site.text, on_site.warning)
-        if len(placed) > MAX_SITES_SHOWN:
-            yield Prediction(
-                f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
-            )
+            risk = _risk(simulator.site, workload, is_stuck=NO_FAILOVER_MESSAGE in moves)
+            yield replace(on_site, text=at + on_site.text, site=simulator.site.name, risk=risk)
+
+
+def _risk(site: SiteSnapshot, workload: Workload, *, is_stuck: bool) -> str:
+    is_strict = workload.failover == "strict"
+    spare_voters = len(site.voters) - len(site.lost_voters) - quorum_size(len(site.voters))
+    if is_strict and spare_voters <= 0:
+        return "does not run for lack of voters" if spare_voters else "stops if one voter goes down"
+    if is_stuck:
+        return NO_FAILOVER_MESSAGE
+    if is_strict:
+        return "has lost a voter" if site.lost_voters else ""
+    return "may run on both devices in a split" if len(site.nodes) == TWO_DEVICE_SITE_SIZE else ""
 
 
 def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:

@@ -64,8 +64,10 @@ def choose_initial_voters(
     failover prediction then reports that at-most-once (``strict``) replicas cannot run there.
     """
     voters_by_site: dict[str, tuple[str, ...]] = {}
-    for site in sorted(set(sites) - ledger.voters.keys()):
-        devices = voters.default_voters(voters.approved_site_devices(ledger, site))
+    new = sorted(set(sites) - ledger.voters.keys())
+    approved = voters.approved_devices_by_site(ledger) if new else {}
+    for site in new:
+        devices = voters.default_voters(approved.get(site, ()))
         in_scope = authority.scope_covers_device(operator.scope, site, {})
         if devices and in_scope and not ledger.is_hidden(f"voters/{site}"):
             voters_by_site[site] = devices

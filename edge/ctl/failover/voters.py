@@ -38,8 +38,16 @@ class VoterChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 def approved_site_devices(ledger: Ledger, site: str) -> tuple[EnrolledDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
-    devices = approval.list_enrolled_devices(ledger)
-    return tuple(each for each in devices if each.site == site and ledger.may_run(each.id))
+    return tuple(approved_devices_by_site(ledger).get(site, ()))
+
+
+def approved_devices_by_site(ledger: Ledger) -> Mapping[str, Sequence[EnrolledDevice]]:
+    """Return the approved devices of every site, sorted by name."""
+    sites: dict[str, list[EnrolledDevice]] = {}
+    for device in approval.list_enrolled_devices(ledger):
+        if ledger.may_run(device.id):
+            sites.setdefault(device.site, []).append(device)
+    return sites
 
 
 def default_voters(devices: Iterable[EnrolledDevice]) -> tuple[str, ...]:

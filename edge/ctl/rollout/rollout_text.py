@@ -2,7 +2,8 @@
 
 Countdowns appear only in the live view, so that the log output stays short. Replicas that passed
 their health checks or still wait for their wave are only counted in the wave's line. A deploy
-without a rollout strategy lists all replicas.
+without a rollout strategy lists all replicas. With many sites, sites are counted instead, and
+replicas in the same state share a line.
 """
 
 import re
@@ -14,13 +15,15 @@ from edge.api.deployments import Revision
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
-from edge.names import replica_of
+from edge.names import replica_of, site_and_number, workload_of
 from edge.rollout import strategies
-from edge.rollout_status import ROLLBACK_PHASES, is_paused_by_operator
-from edge.text_utils import join_truncated
+from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, is_paused_by_operator
+from edge.text_utils import join_truncated, names_by_reason, pluralise
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
 MAX_LOG_LINES = 20
+MAX_STATES_SHOWN = 10
+WORST_STATE_FIRST = ("failed", "updating", "back", "offline", "unscheduled", "waits", "proved")
 PHASE_LABELS: Mapping[str, str] = {
     "idle": "has no rollout in progress",
     "waiting": "waiting for its maintenance window",
@@ -138,23 +141,53 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
 
 def format_waves(rollout: RolloutView) -> tuple[str, ...]:
     """Return a progress line for each rollout wave."""
-    return tuple(_wave(rollout, number) for number in range(1, rollout.waves + 1))
+    by_site = _has_many_sites(rollout.units)
+    return tuple(_wave(rollout, number, by_site=by_site) for number in range(1, rollout.waves + 1))
 
 
-def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
+def format_replicas(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     """Return a line for each replica whose rollout progress is worth showing, failures first."""
     ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3}
-    if not rollout.strategy:
+    if not (rollout.strategy or _has_many_sites(rollout.units)):
         ranks["proved"] = 4
     ranked = [(ranks.get(_replica_state(rollout, each), 9), each) for each in rollout.units]
-    shown = sorted((rank, u.wave, u.slot, _format_replica(rollout, u)) for rank, u in ranked)
-    return tuple(line for rank, _, _, line in shown if rank in ranks.values())
+    ranked.sort(key=lambda each: (each[0], each[1].wave, each[1].slot, each[1].node))
+    shown = [unit for rank, unit in ranked if rank in ranks.values()]
+    if _has_many_sites(shown):
+        return _format_by_state(rollout, shown, is_log=is_log)
+    return tuple(f"{_label(each)}: {_describe_state(rollout, each)}" for each in shown)
+
+
+def _has_many_sites(replicas: Iterable[RolloutReplicaView]) -> bool:
+    return len({_site(each) for each in replicas} - {""}) > MAX_SITES_IN_DETAIL
+
+
+def _site(unit: RolloutReplicaView) -> str:
+    return unit.site or site_and_number(unit.slot)[0]
+
+
+def _format_by_state(
+    rollout: RolloutView, replicas: Iterable[RolloutReplicaView], *, is_log: bool
+) -> tuple[str, ...]:
+    """Return a line for each workload and state. A log names only the sites that have a fault."""
+    states = []
+    for unit in replicas:
+        is_routine = is_log and unit.online and unit.node and not unit.bad
+        text = f"{workload_of(unit.slot)}: {_describe_state(rollout, unit)}"
+        states.append(("" if is_routine else _site(unit), text))
+    lines = []
+    for text, sites in names_by_reason(states).items():
+        names = join_truncated(sorted(set(sites) - {""}))
+        lines.append(f"{text}, at {names}" if names else text)
+    if lines[MAX_STATES_SHOWN:]:
+        lines[MAX_STATES_SHOWN:] = [f"`edgectl ps {rollout.name}` lists the other replicas"]
+    return tuple(lines)
 
 
 def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
     """Return rollout progress as lines for a log; the caller prints only the new ones."""
     head = ": ".join(filter(None, (format_summary(rollout), phase_reason(rollout))))
-    return (head, *_details(rollout))
+    return (head, *_details(rollout, is_log=True))
 
 
 def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
@@ -163,9 +196,9 @@ def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     return (format_summary(rollout), *_indented((*notes, *_details(rollout))))
 
 
-def _details(rollout: RolloutView) -> tuple[str, ...]:
+def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
-    return (*hints, *format_waves(rollout), *format_replicas(rollout))
+    return (*hints, *format_waves(rollout), *format_replicas(rollout, is_log=is_log))
 
 
 def format_failures(rollout: RolloutView) -> tuple[str, ...]:
@@ -178,7 +211,7 @@ def format_failures(rollout: RolloutView) -> tuple[str, ...]:
         lines += (f"→ {hint}" for hint in hints_from_log(replica.last_lines))
     more = len(failed) - MAX_LOGS_SHOWN
     if more > 0:
-        others = ", ".join(sorted({replica.node for replica in failed[MAX_LOGS_SHOWN:]}))
+        others = join_truncated(sorted({replica.node for replica in failed[MAX_LOGS_SHOWN:]}))
         lines.append(f"and {more} more failed, on {others}")
     return tuple(lines)
 
@@ -230,11 +263,16 @@ def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special
     return PHASE_LABELS.get(rollout.phase, rollout.phase)
 
 
-def _wave(rollout: RolloutView, number: int) -> str:
-    members = (each for each in rollout.units if each.wave == number)
-    counts = Counter(_replica_state(rollout, e) if e.node else "unscheduled" for e in members)
+def _wave(rollout: RolloutView, number: int, *, by_site: bool) -> str:
+    members = [each for each in rollout.units if each.wave == number]
+    states = [_replica_state(rollout, e) if e.node else "unscheduled" for e in members]
+    if by_site:
+        sites = names_by_reason(zip(states, map(_site, members), strict=True))
+        states = [min(each, key=WORST_STATE_FIRST.index) for each in sites.values()]
+    counts = Counter(states)
     wave = f"wave {number} of {rollout.waves}"
-    verified = f"{counts['proved']} of {counts.total()}"
+    total = pluralise(len(states), "site") if by_site else len(states)
+    verified = f"{counts['proved']} of {total}"
     if not counts:
         return f"{wave}: empty"
     line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
@@ -257,27 +295,27 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     return "updating" if is_new or unit.wanted == rollout.version else "waits"
 
 
-def _format_replica(rollout: RolloutView, unit: RolloutReplicaView) -> str:
+def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     at = f"revision {unit.version}" if unit.version else "no revision"
     match _replica_state(rollout, unit):
         case "failed":
             now = f"; now at {at}" if unit.version not in {0, rollout.version} else ""
-            return f"{_label(unit)}: revision {rollout.version} failed{why}{now}"
+            return f"revision {rollout.version} failed{why}{now}"
         case "offline":
             gets = f"; updates to revision {unit.wanted} on reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
-            return f"{_label(unit)}: offline at {at}{gets if is_behind else ''}"
+            return f"offline at {at}{gets if is_behind else ''}"
         case "back":
-            return f"{_label(unit)}: rolling back to revision {unit.wanted}{why}"
+            return f"rolling back to revision {unit.wanted}{why}"
         case _ if unit.version != rollout.version:
             state = f"updating from {at}" if unit.version else "pending"
-            return f"{_label(unit)}: {state}{why}"
+            return f"{state}{why}"
         case _ if unit.healthy:
             baking = ", in bake time" if rollout.strategy else ""
-            return f"{_label(unit)}: {'completed' if unit.state == 'done' else 'healthy'}{baking}"
+            return f"{'completed' if unit.state == 'done' else 'healthy'}{baking}"
         case _:
-            return f"{_label(unit)}: {unit.state or 'starting'}{why}"
+            return f"{unit.state or 'starting'}{why}"
 
 
 def _label(unit: RolloutReplicaView) -> str:

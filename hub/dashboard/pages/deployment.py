@@ -1,11 +1,14 @@
 """The deployment page: rollout waves, changes, revisions and operator commands."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.api.deployments import Revision, RolloutRow, UnitRow
-from edge.names import replica_of
+from edge.names import replica_of, site_and_number
+from edge.rollout_status import MAX_SITES_IN_DETAIL
 from edge.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
@@ -43,6 +46,9 @@ class PendingReplica(Struct, frozen=True, kw_only=True):
     badge: Badge
     state: str
     text: str
+    site: str = ""
+    more_at_site: int = 0
+    """The number of the site's other pending replicas, if this one stands for them."""
 
 
 class VolumeCopy(Struct, frozen=True, kw_only=True):
@@ -96,6 +102,7 @@ def build_page(
     before = newest.fallback or max(older, default=0)
     replicas = [e for e in snapshot.replicas.values() if e.row.deployment == name]
     pending = sorted(_list_pending(row, replicas), key=lambda e: WORST_FIRST.index(e.badge))
+    pending = _worst_of_each_site(pending)
     own_jobs = [each for each in snapshot.jobs if each.deployment == name]
     placed = [(job, place) for job in own_jobs for place in job.places]
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
@@ -148,7 +155,13 @@ def _title(
 def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
     if not is_staged:
         healthy = sum(each.badge == "ok" for each in replicas)
-        return f"{healthy} of {pluralise(len(replicas), 'replica')} healthy."
+        text = f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"
+        located = [(e.row.site or site_and_number(e.row.slot)[0], e.badge) for e in replicas]
+        sites = {site for site, _ in located if site}
+        if len(sites) <= MAX_SITES_IN_DETAIL:
+            return f"{text}."
+        complete = sites - {site for site, badge in located if badge != "ok"}
+        return f"{len(complete)} of {len(sites)} sites and {text}."
     if row.reason and row.phase not in {"rolling", "done"}:
         return f"{row.reason}."
     rollback = f" A failure rolls back to revision {row.fallback} automatically."
@@ -181,7 +194,22 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
         else:
             continue
         node = replica.row.node
-        yield PendingReplica(slot=replica.name, node=node, badge=badge, state=state, text=text)
+        yield PendingReplica(
+            slot=replica.name, node=node, badge=badge, state=state, text=text, site=replica.row.site
+        )
+
+
+def _worst_of_each_site(pending: list[PendingReplica]) -> list[PendingReplica]:
+    """Keep only the first replica of each site, if there are many sites."""
+    counts = Counter(each.site for each in pending if each.site)
+    if len(counts) <= MAX_SITES_IN_DETAIL:
+        return pending
+    rows = []
+    for replica in pending:
+        if not replica.site or replica.site in counts:
+            others = counts.pop(replica.site, 1) - 1
+            rows.append(replace(replica, more_at_site=others))
+    return rows
 
 
 def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]:

@@ -1,4 +1,4 @@
-"""The waves of a rollout for the deployment page, with one badge per replica."""
+"""The waves of a rollout for the deployment page, with one badge per replica or site."""
 
 from collections.abc import Mapping, Sequence
 from typing import Literal
@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.rollout.shapes import Rollout
+from edge.rollout_status import MAX_SITES_IN_DETAIL
 from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
@@ -44,8 +45,22 @@ def replica_progress_badge(row: RolloutRow, unit: UnitRow) -> Badge:
     return "busy" if row.version in {unit.wanted, unit.version} else "wait"
 
 
+def _site_badges(row: RolloutRow, units: Sequence[UnitRow]) -> list[Badge]:
+    """Return a badge for each site, which is verified only if all its replicas are."""
+    sites: dict[str, set[Badge]] = {}
+    for unit in units:
+        sites.setdefault(unit.site, set()).add(replica_progress_badge(row, unit))
+    return [min(each - {"ok"} or each, key=BADGE_ORDER.index) for each in sites.values()]
+
+
 def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
-    badges = [replica_progress_badge(row, each) for each in row.units if each.wave == number]
+    units = [each for each in row.units if each.wave == number]
+    by_site = limits.waves_by == "site" and len({e.site for e in row.units}) > MAX_SITES_IN_DETAIL
+    badges = (
+        _site_badges(row, units)
+        if by_site
+        else [replica_progress_badge(row, each) for each in units]
+    )
     counts = count_badges(badges)
     wave = limits.waves[number - 1]
     share = f"{wave.share / 100:g}%" if wave.share else ""
@@ -53,12 +68,13 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> RolloutWaveProgress:
     position: Literal["past", "here", "later"] = "here" if number == row.wave else "later"
     verified = counts.get("ok", 0)
     total = len(badges)
+    size = pluralise(total, "site") if by_site else total
     is_waiting = position == "later" and not is_past
     return RolloutWaveProgress(
         number=number,
-        targets=", ".join(filter(None, (join_truncated(wave.nodes), share))),
+        targets=", ".join(filter(None, (join_truncated(wave.sites or wave.nodes), share))),
         position="past" if is_past else position,
-        headline=f"{total} waiting" if is_waiting else f"{verified} of {total} verified",
+        headline=f"{size} waiting" if is_waiting else f"{verified} of {size} verified",
         text=_text(row, number, counts, is_past=is_past),
         badges=sorted(badges, key=BADGE_ORDER.index) if total <= BADGES_PER_WAVE_MAX else (),
         counts=counts,

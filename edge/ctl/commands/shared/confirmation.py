@@ -2,7 +2,7 @@
 
 import click
 
-from edge.ctl.deploy.previews import data_warnings, network_policy, plan_text
+from edge.ctl.deploy.previews import by_site, data_warnings, network_policy, plan_text
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.output import terminal
@@ -71,7 +71,7 @@ def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = Fals
 
 
 def _print_notes(draft: PreparedDeploy) -> None:
-    plan = draft.plan
+    plan = by_site.summarise(draft.plan)
     changed = tuple(each for each in plan.calls if each.kind != "unchanged")
     for line in (
         *(f"warning: {each}" for each in plan.unplaced),

@@ -68,6 +68,15 @@ class SiteDownload(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the hub may send much less, such as a delta that it has not made yet."""
 
 
+class SiteOverview(msgspec.Struct, frozen=True, kw_only=True):
+    """The summary of a deploy to many sites; ``lines`` is empty if there are few."""
+
+    lines: tuple[str, ...] = ()
+    waves: str = ""
+    line_sites: Mapping[str, str] = {}
+    """The site that each line about voters or an unschedulable replica concerns, if only one."""
+
+
 class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that `edgectl plan` shows; most field names are keys of its JSON."""
 
@@ -109,6 +118,9 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     site_downloads: tuple[SiteDownload, ...] = ()
     shortages: tuple[str, ...] = ()
     """Warnings about devices that may have too little memory or disk space."""
+    overview: SiteOverview = SiteOverview()
+    values: tuple[str, ...] = ()
+    """The values that replicas get, in the preview of one site."""
 
 
 def make_deploy_plan(

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from edge import units
-from edge.ctl.deploy.previews import network_policy
+from edge.ctl.deploy.previews import by_site, network_policy
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
@@ -24,7 +24,11 @@ PLAN_JSON_FIELDS = (
 
 def format_plan(plan: DeployPlan) -> str:
     """Format the deploy preview as text: its changes, problems, notes and warnings."""
-    lines = [_title(plan), *_parts(plan.parts), *map(_change, plan.changes)]
+    plan = by_site.summarise(plan)
+    diff = _compact_parts(plan.parts) if plan.overview.lines else _parts(plan.parts)
+    lines = [_title(plan), *diff, *map(_change, plan.changes)]
+    lines += [f"  {each}" for each in plan.overview.lines]
+    lines += [f"  value: {each}" for each in plan.values]
     lines += [f"  ! {each}" for each in (*plan.unplaced, *plan.secrets)]
     lines += [f"  rollout: {each}" for each in plan.course]
     lines += [f"  downtime: {each}" for each in plan.losses]
@@ -42,7 +46,7 @@ def format_plan(plan: DeployPlan) -> str:
 def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
     changes = [pick_fields(each, REPLICA_CHANGE_JSON_FIELDS) for each in plan.changes]
     result = pick_fields(plan, PLAN_JSON_FIELDS)
-    result["notes"] = (*plan.notes, *plan.call_notes)
+    result["notes"] = (*plan.notes, *plan.call_notes, *(f"value: {e}" for e in plan.values))
     result["prospects"] = tuple("; ".join(each.lines) for each in plan.prospects)
     result["calls"] = [pick_fields(each, NETWORK_POLICY_JSON_FIELDS) for each in plan.calls]
     sites = [pick_fields(each, SITE_DOWNLOAD_JSON_FIELDS) for each in plan.site_downloads]
@@ -73,6 +77,19 @@ def _parts(parts: Iterable[SectionDiff]) -> Iterator[str]:
     for part in parts:
         yield f"  {DIFF_SECTION_SYMBOLS[part.kind]} {part.name}"
         yield from (f"      {_field(each)}" for each in part.fields)
+
+
+def _compact_parts(parts: Iterable[SectionDiff]) -> Iterator[str]:
+    """Yield the diff with a single change on its section's line, and only the first few values."""
+    for part in parts:
+        title = f"  {DIFF_SECTION_SYMBOLS[part.kind]} {part.name}"
+        values = [_field(each) for each in part.fields if each.path.startswith("values.")]
+        fields = [_field(each) for each in part.fields if not each.path.startswith("values.")]
+        fields += by_site.truncate_lines(values)
+        if len(fields) == 1:
+            yield f"{title}: {fields[0].removeprefix('~ ')}"
+        else:
+            yield from (title, *(f"      {each}" for each in fields))
 
 
 def _field(field: FieldDiff) -> str:

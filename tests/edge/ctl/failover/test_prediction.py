@@ -185,14 +185,13 @@ def test_two_replicas_do_not_share_the_last_free_capacity():
     assert "(web.1 → n2); web.2 cannot fail over: needs 400 MiB" in text
 
 
-def test_many_sites_are_summarised_in_a_few_lines():
+def test_each_of_many_sites_is_predicted():
     names = [node(f"n{each}", site=f"s{each}") for each in range(9)]
     places = [each.name for each in names]
     requested = failover_input(*names, places=places, failover="available")
     result = describe(requested)
-    assert len(result) == 4
+    assert len(result) == 9
     assert result[0].startswith("web: at s0, cannot fail over")
-    assert result[-1] == "web: failover is not shown for 6 more sites"
 
 
 def test_only_sites_with_strict_replicas_need_voters():

@@ -1,0 +1,209 @@
+"""Time `edgectl plan` and the generation of secrets for one application at 50 and 500 shops.
+
+Each size gets a real hub, broker and registry. A shop has two servers and two tills, which are
+simulated (`tests.bench.scale_devices`), and its own value, password and terminal keys. The time for
+secrets includes the deploy that seals them for the devices, until the hub accepts the revision.
+A second revision then changes one shop's value, and goes through all waves.
+"""
+
+import argparse
+import gc
+import os
+import resource
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+
+from edge.ctl.fleet.fleet import open_fleet
+from edge.names import NodeName, SiteName
+from edge.placement import NodeView
+from edge.rollout import replacement
+from tests.bench import measure, plan
+from tests.bench.measure import BenchFailed, Measurement, Report, Target
+from tests.bench.scale import TIMEOUT, Meter, wait_until
+from tests.bench.scale_devices import SimulatedFleet
+from tests.support import fake_devices, hubs, registries
+
+ROLES = ("server", "server", "till", "till")
+REPLICAS_PER_SHOP = 6
+SECONDS_MAX = {"first plan": 3.0, "plan of an update": 3.0, "secrets": 30.0}
+LINES_MAX = 20
+RATIO_MAX = 15.0
+CHANGED_SHOP = "s3"
+MANIFEST = """
+name = "shop"
+sites = ["s*"]
+
+[secret]
+db-password = { per = "site" }
+terminal-key = { per = "node" }
+
+[rollout]
+waves = ["site=s7", "10%", "100%"]
+
+[workload.db]
+image = "REGISTRY/postgres:1"
+every = "site"
+failover = "strict"
+volumes = ["data:/var/lib/postgresql/data"]
+replicate = { every = "1m" }
+serves = [5432]
+secrets = { db-password = "$POSTGRES_PASSWORD" }
+health = { command = ["pg_isready"] }
+
+[workload.migrate]
+image = "REGISTRY/shop:TAG"
+command = ["migrate"]
+every = "site"
+failover = "strict"
+run = {}
+needs = ["db"]
+secrets = { db-password = "$DB_PASSWORD" }
+
+[workload.web]
+image = "REGISTRY/shop:TAG"
+every = "site"
+replicas = 2
+needs = ["db", "migrate"]
+order = "start-first"
+serves = ["80:8080"]
+ports = ["80:8080"]
+env = { ERP = "@{erp}", FREEZER = "@{freezer}" }
+secrets = { db-password = "$DB_PASSWORD" }
+health = { http = "http://:8080/healthz" }
+
+[workload.till]
+image = "REGISTRY/till:TAG"
+every = "role=till"
+needs = ["db", "web"]
+secrets = { terminal-key = "/run/secrets/key" }
+
+[values]
+freezer = "-18"
+erp = "https://erp.example/api"
+"""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--shops", type=int, nargs="+", default=(50, 500), help="at least 8")
+    parser.add_argument("--rounds", type=int, default=3)
+
+
+def run_benchmark(args: argparse.Namespace) -> Report:
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
+    meters = {count: _measure_shops(count, args.rounds) for count in sorted(args.shops)}
+    figures = (
+        Measurement(what=what, who=f"{count} shops", unit=unit, values=tuple(values))
+        for count, meter in meters.items()
+        for (what, unit), values in meter.values.items()
+    )
+    return Report(
+        bench="shops",
+        figures=tuple(figures),
+        targets=tuple(_targets(meters[min(meters)], meters[max(meters)])),
+        notes=(f"targets apply to {max(meters)} shops; ratios compare them with {min(meters)}",),
+    )
+
+
+def _targets(small: Meter, large: Meter) -> Iterator[Target]:
+    limits = [(*key, max(e), LINES_MAX) for key, e in large.values.items() if key[1] == "lines"]
+    for what, limit in SECONDS_MAX.items():
+        base, seconds = (median(each.values[f"{what}, elapsed", "s"]) for each in (small, large))
+        limits += [(what, "s", seconds, limit), (f"{what}, ratio", "", seconds / base, RATIO_MAX)]
+    for what, unit, value, limit in limits:
+        yield Target(what=what, value=value, at_most=limit, unit=unit, is_required=True)
+
+
+def _measure_shops(count: int, rounds: int) -> Meter:
+    with (
+        tempfile.TemporaryDirectory(prefix="tb-") as folder,
+        hubs.site(Path(folder)) as site,
+        registries.registry(plan.make_folder(Path(folder), "registry")) as registry,
+        fake_devices.device_runner() as stage,
+    ):
+        for image in ("postgres:1", "shop:1", "shop:2", "till:1", "till:2"):
+            registry.image(*image.split(":"))
+        plan.create_fleet(site, 1)
+        os.environ["EDGE_HOME"] = str(site.home)
+        meter = Meter(site, count * len(ROLES))
+        shops = SimulatedFleet(meter.devices, len(ROLES), meter.tally, ROLES)
+        with meter.step("enrolment", "hub"):
+            shops.join(stage)
+            wait_until("all devices know their peers", shops.is_whole)
+        first = _write_manifest(meter, registry.name, "1")
+        _time_plan(meter, "first plan", first, rounds)
+        _deploy_with_secrets(meter, first)
+        _time_plan(meter, "plan of an update", _write_manifest(meter, registry.name, "2"), rounds)
+        _change_value(meter, shops, _write_manifest(meter, registry.name, "1", freezer="-30"))
+        with open_fleet() as opened, meter.step("deployment page", "hub"):
+            opened.hub.page("/deployments/shop")
+    return meter
+
+
+def _write_manifest(meter: Meter, registry: str, tag: str, freezer: str = "-22") -> str:
+    text = MANIFEST.replace("REGISTRY", registry).replace("TAG", tag)
+    values = {f"s{number}": f"-20.{number}" for number in range(meter.devices // len(ROLES))}
+    for site, value in (values | {CHANGED_SHOP: freezer}).items():
+        text += f'[values.site.{site}]\nfreezer = "{value}"\n'
+    path = meter.site.folder / "shop.toml"
+    path.write_text(text)
+    return str(path)
+
+
+def _time_plan(meter: Meter, what: str, path: str, rounds: int) -> None:
+    meter.settle()
+    for _ in range(rounds):
+        measure.wait_quiet()
+        with meter.step(what, "hub", "edgectl"):
+            lines = list(_edgectl("plan", path))
+        meter.note(f"{what}, output", len(lines), "lines")
+
+
+def _deploy_with_secrets(meter: Meter, path: str) -> None:
+    measure.wait_quiet()
+    with meter.step("secrets and first deploy", "hub", "edgectl"):
+        began = time.monotonic()
+        list(_edgectl("secret", "generate", "shop/db-password", "--site", "s*", "--yes"))
+        list(_edgectl("secret", "generate", "shop/terminal-key", "--node", "till-*", "--yes"))
+        for line in _edgectl("deploy", path, "--yes", "--timeout", f"{TIMEOUT:.0f}s"):
+            if "revision 1 accepted" in line:
+                meter.note("secrets, elapsed", time.monotonic() - began, "s")
+
+
+def _change_value(meter: Meter, shops: SimulatedFleet, path: str) -> None:
+    """Deploy the manifest, and compare the workloads that each device receives as a device does."""
+    before = {device: device.workloads(1) for device in shops.devices}
+    if sum(map(len, before.values())) * len(ROLES) != meter.devices * REPLICAS_PER_SHOP:
+        raise BenchFailed("not every replica of revision 1 has reached its device")
+    with meter.step("change of one value", "hub", "edgectl"):
+        list(_edgectl("deploy", path, "--yes", "--timeout", f"{TIMEOUT:.0f}s"))
+    replaced = set()
+    for device, old in before.items():
+        new = device.workloads(2)
+        view = NodeView(name=NodeName(device.name), site=SiteName(device.site))
+        kept = {e for e in old if e in new and replacement.can_keep_container(old[e], new[e], view)}
+        replaced |= {*old, *new} - kept
+    if replaced != {f"shop/web~{CHANGED_SHOP}", f"shop/web~{CHANGED_SHOP}.2"}:
+        raise BenchFailed(f"one shop's value replaced these containers: {sorted(replaced)}")
+
+
+def _edgectl(*argv: str) -> Iterator[str]:
+    """Yield the lines of stdout and stderr as they are printed; raise if the command fails."""
+    line = ""
+    with subprocess.Popen(
+        (*measure.EDGECTL, *argv),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        env=measure.packaged_environment(os.environ),
+    ) as process:
+        for line in process.stdout or ():
+            yield line
+    if process.returncode:
+        raise BenchFailed(f"cannot run edgectl {' '.join(argv)}: {line}")
