@@ -46,6 +46,12 @@ def is_staged(deployment: Deployment | None) -> bool:
     return rollout is not None and rollout.strategy != "all-at-once"
 
 
+def is_by_site(deployment: Deployment) -> bool:
+    """Return whether a rotation goes site by site, so that a server's clients follow it at once."""
+    has_site_waves = deployment.rollout is not None and deployment.rollout.waves_by == "site"
+    return has_site_waves or any("site" in e.secrets_per.values() for e in deployment.workloads)
+
+
 def bake_time(deployment: Deployment | None) -> float:
     """Return the seconds for which a replica must stay healthy with a new value."""
     rollout = deployment.rollout if deployment else None

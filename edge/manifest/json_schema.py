@@ -4,7 +4,7 @@ It describes keys, types and choices, and accepts every valid manifest. The pars
 such as how settings combine. Draft 7 is used because TOML editors support it.
 """
 
-from edge.manifest import rollout, subtables
+from edge.manifest import rollout, secret_table, subtables
 from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
@@ -40,6 +40,7 @@ def manifest_schema() -> Schema:
         ),
         "sites": Field(WORKLOAD_FIELDS["sites"].schema, "The default `sites` of all workloads."),
         "together": Field(BOOLEAN, "Run all workloads on the same device. Default: false."),
+        "secret": secret_table.SECRET_FIELD,
         "rollout": Field(
             _rollout(), "How a new revision replaces the old one. Default: all at once."
         ),

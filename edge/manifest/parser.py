@@ -12,7 +12,16 @@ import tomli
 
 from edge import text_utils
 from edge.errors import ManifestError
-from edge.manifest import converters, fields, replication, rollout, scalars, values, workloads
+from edge.manifest import (
+    converters,
+    fields,
+    replication,
+    rollout,
+    scalars,
+    secret_table,
+    values,
+    workloads,
+)
 from edge.manifest.drafts import Draft, Manifest
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import Workload
@@ -28,6 +37,8 @@ TOP_LEVEL_KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
+    "secret": "",
+    "secrets": "write `secrets` in a workload, or [secret] for a value per site or device",
     "sites": "",
     "values": "",
     "replicate": "write it in a workload; with `together` it covers all of them",
@@ -92,6 +103,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
     is_together = root.read("together", scalars.parse_bool, default=False)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
+    drafts = secret_table.apply_secret_table(drafts, root)
     for draft in (each for each in drafts if each.template.network_from):
         if problem := _shared_network_problem(draft.template, drafts, is_together=is_together):
             raise place.at("workload", draft.name, "network_from").error(problem)

@@ -4,6 +4,7 @@
   them (`node.rollout.secret_rotation`). The hub times that itself for older devices.
 - The first turn is a canary. After it, ``max_unavailable`` and ``group_by`` apply as in a rollout:
   replicas that are down count too, unless they were down before the rotation.
+- With values or waves per site, the turns go site by site, and the whole first site is the canary.
 - After a failure no turn begins. A device in its turn gets any later value at once.
 - An offline device has its turn when it reconnects. Devices without replicas get the values last.
 - A device that has no value yet is never kept waiting.
@@ -18,12 +19,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import secret_rotation as rules
+from edge import secret_values
 from edge.documents import Assignment, Deployment, Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName
 from edge.rollout import replacement, waves
 from edge.rollout.admission import Admission
 from edge.rollout.health_timer import HealthTimer
+from edge.rollout.shapes import Rollout
 from edge.runs import dependencies
 from edge.secret_rotation import RotationState
 from edge.trust import Ledger
@@ -50,7 +53,7 @@ class Rotation(Struct, frozen=True, kw_only=True):
     """The state of one deployment's unfinished secret rotation."""
 
     versions: Mapping[str, int]
-    """The newest version of each secret that the deployment's services use."""
+    """The newest version of each secret value that the deployment's services use."""
     turns: Mapping[str, Turn] = {}
     released: frozenset[str] = frozenset()
     """The names of the devices that may get the new values."""
@@ -117,13 +120,15 @@ def advance_rotations(inputs: RotationInput, before: Mapping[str, Rotation]) -> 
     rotations = {}
     ledger = inputs.ledger
     online: frozenset[str] | None = None
+    values = secret_values.group_by_secret(ledger.secrets)
     for name, deployment in ledger.deployments.items():
-        heads = {e: ledger.secrets.get(f"{name}/{e}", {}) for e in _secret_names(deployment)}
-        outdated = _outdated_secrets(name, heads, inputs.reports)
+        used = (values.get((f"{name}/{short}", per), ()) for short, per in _secrets(deployment))
+        heads = {value: ledger.secrets[value] for group in used for value in group}
+        outdated = _outdated_secrets(heads, inputs.reports)
         if not outdated and name not in before:
             continue
         online = _online_devices(inputs) if online is None else online
-        versions = {short: max(each.values(), default=0) for short, each in heads.items()}
+        versions = {value: max(each.values(), default=0) for value, each in heads.items()}
         devices = list(_devices(inputs, deployment, outdated, online))
         rotation = _Step(inputs, deployment, devices, before.get(name), versions).advance()
         if rotation.turns or any(each.outdated for each in devices):
@@ -146,7 +151,8 @@ def withheld_secrets(
         if deployment is None or not rules.is_staged(deployment):
             continue
         is_released = name in rotations and status.name in rotations[name].released
-        if not is_released and rest.partition("/")[0] in _secret_names(deployment):
+        secret, per, _ = secret_values.split_value_name(rest.partition("/")[0])
+        if not is_released and (secret, per) in _secrets(deployment):
             withheld.add(held.stream)
     return frozenset(withheld)
 
@@ -178,19 +184,22 @@ def report_affects_rotation(
     )
 
 
-def _secret_names(deployment: Deployment) -> set[str]:
-    return {name for e in rules.services_with_secrets(deployment).values() for name in e.secrets}
+def _secrets(deployment: Deployment) -> set[tuple[str, str]]:
+    """Return the short name and the ``per`` of each secret that the services use."""
+    services = rules.services_with_secrets(deployment).values()
+    return {(name, each.secrets_per.get(name, "")) for each in services for name in each.secrets}
 
 
 def _outdated_secrets(
-    deployment: str, heads: Mapping[str, Mapping[str, int]], reports: Mapping[str, ReceivedReport]
+    heads: Mapping[str, Mapping[str, int]], reports: Mapping[str, ReceivedReport]
 ) -> dict[str, set[str]]:
     """Return the secrets of which devices have only an older value, by device ID."""
     outdated: dict[str, set[str]] = {}
-    for short, versions in heads.items():
+    for name, versions in heads.items():
+        short = secret_values.secret_of(name).partition("/")[2]
         for device, version in versions.items():
             held = reports[device].report.held if version > 1 and device in reports else ()
-            stream = f"secret/{deployment}/{short}/{device}"
+            stream = f"secret/{name}/{device}"
             if any(each.stream == stream and each.version < version for each in held):
                 outdated.setdefault(device, set()).add(short)
     return outdated
@@ -256,6 +265,9 @@ class _Step:
         down = (key for each in online for key in each.down)
         self.down_since = {key: self.before.down_since.get(key, went_down) for key in down}
         self.turns: dict[str, Turn] = {}
+        self.is_by_site = rules.is_by_site(deployment)
+        outdated = (e for e in self.devices.values() if e.is_online and self._outdated_users(e))
+        self.unfinished_sites = {each.status.site for each in outdated if self.is_by_site}
 
     def advance(self) -> Rotation:
         for name, device in self.devices.items():
@@ -307,7 +319,8 @@ class _Step:
         if not device.can_report and (timed := self._time_older_device(device, turn)):
             return timed
         states = {device.reported[e.slot].state for e in device.users if e.slot in device.reported}
-        self.has_passed |= states == {"running"} and not self.is_new
+        is_site_done = device.status.site not in self.unfinished_sites
+        self.has_passed |= states == {"running"} and is_site_done and not self.is_new
         return None
 
     def _time_older_device(self, device: _Device, turn: Turn) -> Turn | None:
@@ -347,14 +360,16 @@ class _Step:
             admission.admit(device.status.site, device.status.name)
         for node in down:
             admission.count_down(self.devices[node].status.site, node)
+        site_ranks = self._site_ranks(rollout)
 
-        def order(device: _Device) -> tuple[int, bool, int, int, str]:
+        def order(device: _Device) -> tuple[tuple[int, str], int, bool, int, int, str]:
             users = self._outdated_users(device)
             node = device.status.name
             name = self.deployment.name
             needs = min(dependencies.count_dependencies(self.workloads, e.workload) for e in users)
             wave = waves.wave_of(name, rollout, node, device.status.site)
-            return needs, not device.down, wave, waves.lot(name, node), node
+            site_rank = site_ranks.get(device.status.site, (0, ""))
+            return site_rank, needs, not device.down, wave, waves.lot(name, node), node
 
         for device in sorted(waiting, key=order):
             node = device.status.name
@@ -365,6 +380,15 @@ class _Step:
                 self.turns[node] = Turn(started_at=self.now)
                 rotating.append(device)
                 admission.admit(site, node, cost)
+
+    def _site_ranks(self, rollout: Rollout) -> dict[str, tuple[int, str]]:
+        """Return a sort key for each unfinished site: its first wave, then its name."""
+        ranks: dict[str, tuple[int, str]] = {}
+        for node, device in self.devices.items():
+            if (site := device.status.site) in self.unfinished_sites:
+                rank = (waves.wave_of(self.deployment.name, rollout, node, site), site)
+                ranks[site] = min(rank, ranks.get(site, rank))
+        return ranks
 
     def _is_being_replaced(self, device: _Device) -> bool:
         """Return whether a rollout replaces a container here; the new one may need the values."""

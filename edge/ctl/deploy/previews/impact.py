@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import revision_diff, secret_files, units
+from edge import revision_diff, secret_files, secret_values, units
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment, schemas
 from edge.model import Workload
@@ -107,8 +107,8 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
     def unset_secrets(self, workload: Workload) -> list[str]:
         """Return the secrets of a workload that were never set."""
-        names = (f"{self.after.name}/{name}" for name in workload.secrets)
-        return sorted(self.missing_secrets.intersection(names))
+        names = {f"{self.after.name}/{name}" for name in workload.secrets}
+        return sorted(e for e in self.missing_secrets if secret_values.secret_of(e) in names)
 
     @cached_property
     def old_workloads(self) -> Mapping[str, Workload]:
