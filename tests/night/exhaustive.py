@@ -133,8 +133,8 @@ EXHAUSTIVE_PARTS = {
     ),
     "secrets": Part(
         5,
-        "secret rotation under faults, and removal",
-        integration("secret_rotation secret_removal"),
+        "secret rotation under faults, removal, and values per site",
+        integration("secret_rotation secret_removal site_secrets"),
         ("edge/ctl/secrets", "edge/secret_rotation.py", "node/rollout", "hub/rollouts"),
     ),
     "handover": Part(

@@ -182,7 +182,7 @@ def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeV
         return f"{name} is {target.scheduling}; run `edgectl node uncordon {name}`"
     if problem := device_problem(fleet, target):
         return problem
-    needs_approval = has_data(fleet, unit) or _secrets(fleet, unit)
+    needs_approval = has_data(fleet, unit) or _secrets(fleet, unit, target)
     if needs_approval and not _is_approved(fleet, unit[0], name):
         return f"{name} is not approved to receive data; run `edgectl node approve {name}`"
     mounted = volumes.all_named_volumes(fleet.workloads(unit))
