@@ -6,6 +6,7 @@ from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import (
+    by_site,
     data_warnings,
     impact,
     lan_clients,
@@ -60,7 +61,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         deployment=deployment,
         before=before,
         running=planned.running,
-        plan=plan,
+        plan=by_site.add_site_overview(plan, planned),
         secret_changes=sealed,
         impact_input=impact_input,
         voters=planned.failover.documents,

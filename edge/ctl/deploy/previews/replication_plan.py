@@ -56,7 +56,13 @@ def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[
         if not hosts:
             continue
         primaries = (inputs.nodes[NodeName(name)] for name in hosts)
-        sites = [_devices_by_reason(inputs, workload, each, approved) for each in primaries]
+        members: dict[str, list[NodeView]] = {}
+        for _, node in sorted(inputs.nodes.items()):
+            members.setdefault(node.site, []).append(node)
+        sites = [
+            _devices_by_reason(deployment, workload, each, members[each.site], approved)
+            for each in primaries
+        ]
         if any("" in by_reason for _, by_reason in sites):
             texts = _describe(deployment, workload, settings)
             lines += (Prediction(f"{workload.name}: {text}") for text in texts)
@@ -96,14 +102,18 @@ def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -
 
 
 def _devices_by_reason(
-    inputs: ImpactInput, workload: Workload, primary: NodeView, approved: Collection[str]
+    deployment: Deployment,
+    workload: Workload,
+    primary: NodeView,
+    members: list[NodeView],
+    approved: Collection[str],
 ) -> tuple[str, dict[str, list[str]]]:
     """Return the site of ``primary``, and its other devices by `_unsuitable_reason`."""
     by_reason: dict[str, list[str]] = {}
-    for name, node in sorted(inputs.nodes.items()):
-        if node.site == primary.site and name != primary.name:
-            reason = _unsuitable_reason(inputs.after, workload, node, approved)
-            by_reason.setdefault(reason, []).append(name)
+    for node in members:
+        if node.name != primary.name:
+            reason = _unsuitable_reason(deployment, workload, node, approved)
+            by_reason.setdefault(reason, []).append(node.name)
     return primary.site, by_reason
 
 
