@@ -6,6 +6,7 @@ from edge import rollout_status
 from edge.api.deployments import RolloutRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
+from edge.names import workload_of
 from edge.text_utils import join_truncated
 
 NORMAL_PHASES = frozenset({"idle", "waiting", "rolling", "done"})
@@ -38,10 +39,19 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
                 yield Problem(kind, subject, "warning", summary, advice)
         if row.phase == "done" and failed:
             summary = f"{title} is not running on {failed}, where it failed"
+            if mixed := join_truncated(_mixed_sites(row)):
+                summary += f"; workloads run different revisions at {mixed}"
             advice += (
                 f" shows why; retry with {rollout_status.retry_command(row.name, row.version)}"
             )
             yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
+
+
+def _mixed_sites(row: RolloutRow) -> list[str]:
+    """Return the sites where a workload has failed in the revision, and another one runs it."""
+    failed = {each.site: workload_of(each.slot) for each in row.units if each.bad}
+    updated = (e for e in row.units if e.site in failed and e.version == row.version and not e.bad)
+    return sorted({e.site for e in updated if workload_of(e.slot) != failed[e.site]})
 
 
 def _classify(row: RolloutRow, failed_nodes: str) -> tuple[Kind, str]:

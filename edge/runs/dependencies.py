@@ -43,6 +43,11 @@ def direct_dependencies(workload: Workload) -> tuple[Dependency, ...]:
     return tuple(map(parse_dependency, (*workload.needs, *workload.site_needs)))
 
 
+def needed_at_site(workloads: Iterable[Workload]) -> set[str]:
+    """Return the names of the workloads that these have in their ``site_needs``."""
+    return {parse_dependency(entry).workload for each in workloads for entry in each.site_needs}
+
+
 def is_condition_met(
     condition: Condition, needed: Workload, status: ReplicaStatus, *, is_running: bool
 ) -> bool:
@@ -125,14 +130,18 @@ def is_run_once_job(name: str, workloads: Mapping[str, Workload]) -> bool:
 
 
 def is_port_wanted_by_dependency(
-    ports: Iterable[Port], name: str, workloads: Mapping[str, Workload]
+    ports: Iterable[Port], name: str, workloads: Mapping[str, Workload], local: Iterable[str] = ()
 ) -> bool:
     """Return whether a dependency of the named workload publishes one of these host ports.
 
-    If the workload's old container has that port, waiting for the dependency would deadlock.
+    If the workload's old container has that port, waiting for the dependency would deadlock. A
+    dependency in ``site_needs`` counts only if it is among the device's ``local`` workloads.
     """
     held = {(each.host, each.protocol) for each in ports}
-    needed = all_dependencies(workloads, name) & workloads.keys() if held else ()
+    if not held:
+        return False
+    elsewhere = needed_at_site(workloads.values()).difference(local)
+    needed = (all_dependencies(workloads, name) & workloads.keys()) - elsewhere
     return any((e.host, e.protocol) in held for other in needed for e in workloads[other].ports)
 
 

@@ -9,6 +9,8 @@
   the rollout, the replica does not count until its own update starts.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
   because that update may repair it.
+- A rollback reverts a replica before its dependencies on other devices, but does not wait for it
+  to become healthy, which may need their rollback.
 - An offline replica is not updated. If it goes offline during its update, it counts until the
   progress deadline. Its update is then cancelled, unless it has started the new revision.
 - Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
@@ -106,7 +108,7 @@ def select_replicas_to_update(
     counted = [
         unit
         for unit in scope.units
-        if unit.slot not in exempt
+        if not (unit.slot in exempt or unit.missing_need)
         and _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=is_over)
     ]
     usage = _BudgetUsage(counted=counted, changing=changing)
@@ -139,11 +141,26 @@ def select_replicas_to_roll_back(
         )
     ]
     usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
-    leaving = (e for e in candidates if e.healthy and e.slot not in rolled_back)
+    staying = rolled_back | _needed_by_new_revision(inputs, usage.changing)
+    leaving = (e for e in candidates if e.healthy and e.slot not in staying)
     starting = _select(inputs, usage, leaving)
     decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
     # Units that rolled back alone only need the assignment, and use no budget.
     return replace(decision, starting=decision.starting | rolled_back)
+
+
+def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float]) -> set[str]:
+    """Return the dependencies of the replicas that have yet to leave the new revision."""
+    scope = inputs.scope
+    if not scope.has_site_needs:
+        return set()
+    return {
+        slot
+        for unit in scope.units
+        if unit.online and unit.can_roll_back and unit.running == scope.version
+        if inputs.now < inputs.progress_deadline_from(changing.get(unit.slot, inputs.now))
+        for slot in unit.needs
+    }
 
 
 def _is_healthy_at(unit: RolloutReplica, version: int) -> bool:
@@ -175,12 +192,12 @@ def _select(
 ) -> frozenset[str]:
     """Return the replicas that fit in the disruption budget, taking earlier waves first."""
     scope = inputs.scope
-    admission = _admission(inputs, usage)
     unavailable = {unit.slot for unit in usage.counted}
     outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}
     # A takeover can put a dependency back on the old revision, which stalls its dependant's update.
     awaited = set() if inputs.memory.is_rollback else outdated
     down = [e for e in usage.counted if e.slot not in usage.changing or awaited & set(e.needs)]
+    admission = _admission(inputs, usage, {unit.slot for unit in down})
     may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
     starting: set[str] = set()
     is_first = True
@@ -223,11 +240,13 @@ def _update_groups(
     yield from groups.values()
 
 
-def _admission(inputs: RolloutInput, usage: _BudgetUsage) -> Admission:
+def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Admission:
     allowed = max_unavailable(inputs.rollout, inputs.scope)
     admission = Admission(allowed, is_one_per_site=inputs.rollout.group_by == "site")
     for unit in usage.counted:
-        if unit.slot in usage.changing:
+        # A stalled update must leave the site's turn to a dependency on another device.
+        is_stalled = inputs.scope.has_site_needs and unit.slot in down
+        if unit.slot in usage.changing and not is_stalled:
             admission.admit(unit.site, unit.node)
         else:
             admission.count_down(unit.site, unit.node)

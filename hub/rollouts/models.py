@@ -37,7 +37,9 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     site: str = ""
     wave: int = 0
     needs: tuple[str, ...] = ()
-    """The replicas on the same device that this one depends on, even indirectly."""
+    """The replicas on the same device or site that this one depends on, even indirectly."""
+    missing_need: str = ""
+    """A workload that its update needs, and that is offline or unschedulable at its site."""
     replaces: tuple[str, ...] = ()
     """The replicas that the new revision removes, and whose host ports this one needs."""
     is_required: bool = False
@@ -86,6 +88,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """The blue-green revisions that were replaced before their promotion."""
     together: bool = False
     """Whether all replicas on a device are updated together."""
+    has_site_needs: bool = False
     control: Control | None = None
     """The operator's latest command (such as pause or promote) for this revision."""
     is_aborted: bool = False

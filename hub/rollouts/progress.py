@@ -55,7 +55,13 @@ def reconnect_deadline(inputs: RolloutInput) -> float:
 def _is_tested(inputs: RolloutInput) -> bool:
     """Return whether a replica passed, on a device that did not go offline before it finished."""
     unfinished = {unit.node for unit in offline_pending_replicas(inputs)}
-    return any(unit.proved and unit.node not in unfinished for unit in inputs.scope.units)
+    return any(unit.proved and unit.node not in unfinished for unit in _conclusive_units(inputs))
+
+
+def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
+    """Return the replicas, except at sites where a missing dependency has halted the update."""
+    halted = {unit.site for unit in inputs.scope.units if unit.missing_need}
+    return [unit for unit in inputs.scope.units if unit.site not in halted]
 
 
 def update_progress_deadline(
@@ -179,7 +185,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     limit = min(frontier, last)
     if wave >= limit:
         return wave
-    results = health_results_by_device(scope.units)
+    results = health_results_by_device(_conclusive_units(inputs))
     while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
         if rollout.waves_by == "site" and _has_untested_workload(inputs, wave):
             break

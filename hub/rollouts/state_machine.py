@@ -187,6 +187,9 @@ def _stray_deadline(inputs: RolloutInput) -> float | None:
 
 def _step_forward(inputs: RolloutInput) -> RolloutStep:
     """Advance a rollout that has not failed so far."""
+    # A replica that cannot be updated without its dependency must not stall the other sites.
+    units = (replace(e, online=False) if e.missing_need else e for e in inputs.scope.units)
+    inputs = replace(inputs, scope=replace(inputs.scope, units=tuple(units)))
     inputs = replace(inputs, memory=progress.resume_refilled_wave(inputs))
     halted = _pause_reason(inputs)
     updated = progress.advance_waves(inputs, is_halted=bool(halted))
@@ -269,7 +272,8 @@ def _wait_reason(inputs: RolloutInput) -> str:
         return pinned if scope.has_pinned else "no device runs this deployment yet"
     is_checking = progress.awaits_health_checks(inputs)
     offline = [] if is_checking else progress.offline_pending_replicas(inputs)
-    names = join_truncated(unit.node for unit in offline)
+    absent = (f"{e.missing_need} at {e.site}" if e.missing_need else e.node for e in offline)
+    names = join_truncated(dict.fromkeys(absent))
     if progress.is_promotable(inputs):
         both = f"revision {scope.version} runs beside revision {scope.fallback}"
         return f"{both}; offline: {names}" if offline else both

@@ -17,11 +17,11 @@ from edge.names import NodeName, Slot, workload_of
 from edge.placement.ports import ports_conflict
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
-from edge.runs import dependencies
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
+from hub.rollouts.needs import with_dependencies
 
 ReplicaOnDevice = tuple[str, str]
 """A replica ID, and the name of a device that reports running the replica."""
@@ -124,7 +124,8 @@ def collect_rollout_replicas(
         fallback=newest.fallback,
         abandoned=spec.abandoned,
         together=newest.together,
-        units=_with_dependencies(newest, units),
+        has_site_needs=any(each.site_needs for each in newest.workloads),
+        units=with_dependencies(newest, units),
         has_pinned=bool(pinned),
         strays=_strays(spec, snapshot, units),
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
@@ -193,27 +194,6 @@ def _with_replaced(
         if any(ports_conflict(port, held) for held in old.ports)
     )
     return replace(unit, replaces=tuple(replaced))
-
-
-def _with_dependencies(
-    deployment: Deployment, units: list[RolloutReplica]
-) -> tuple[RolloutReplica, ...]:
-    """Return the replicas with their ``needs`` and ``is_required`` filled in."""
-    workloads = deployment.workloads_by_name
-    needs = {name: sorted(dependencies.all_dependencies(workloads, name)) for name in workloads}
-    required = {name for name in workloads if dependencies.is_run_once_job(name, workloads)}
-    required.update(*needs.values())
-    if not required:
-        return tuple(units)
-    slots: dict[tuple[str, str], list[str]] = {}
-    for unit in units:
-        slots.setdefault((unit.node, workload_of(unit.slot)), []).append(unit.slot)
-    result = []
-    for unit in units:
-        name = workload_of(unit.slot)
-        needed = tuple(slot for each in needs[name] for slot in slots.get((unit.node, each), ()))
-        result.append(replace(unit, needs=needed, is_required=name in required))
-    return tuple(result)
 
 
 def _strays(

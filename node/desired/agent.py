@@ -247,6 +247,13 @@ class Agent:
         place = self.assigned.get(slot)
         return place.version if place else 0
 
+    def is_in_newest_revision(self, place: ReplicaPlace) -> bool:
+        """Return whether the newest revision has a replica, and allows it on this device."""
+        newest = self.ledger.deployments.get(place.deployment)
+        if newest is None or newest.version == place.version:
+            return True
+        return self._rollback_policy().limits.allows(replace(place, version=newest.version))
+
     def replicas(self) -> tuple[Replica, ...]:
         """Return the replicas that this device should run, unless a hold prevents it."""
         if self._desired is None:
@@ -255,6 +262,8 @@ class Agent:
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         replicas = desired_replicas.with_other_runs(replicas, site.other_runs)
         replicas = desired_replicas.with_finished_init_jobs(replicas, site.data.finished)
+        if site.readiness:
+            replicas = site.readiness.with_finished_jobs(replicas)
         return self._without_lapsed(replicas)
 
     def _without_lapsed(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
@@ -376,10 +385,13 @@ class Agent:
     def _have_dependencies_changed(self) -> bool:
         blocked = self.updates_held_by("needs")
         places = {**self.assigned, **blocked}
+        site = self.site_decision.readiness
         return any(
-            update_order.dependency_hold(self.assigned[slot], places, self.revisions, self.observed)
+            update_order.dependency_hold(
+                self.assigned[slot], places, self.revisions, self.observed, site
+            )
             != self.held_updates[slot].hold
-            for slot in blocked
+            for slot in blocked.keys() & self.assigned.keys()
         )
 
     def _clear_cache(self) -> None:

@@ -13,6 +13,7 @@ Three questions are answered for each replica:
 """
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field, structs
 
@@ -28,6 +29,9 @@ from node.rollout.limits import AssignedReplicas, ReplicaOwnership
 from node.rollout.revision_choice import Candidates, RevisionChoice
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
+
+if TYPE_CHECKING:
+    from node.desired.site_needs import SiteReadiness
 
 WINDOW_HOLD = Hold("window", "blocks update", "waiting for the maintenance window")
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
@@ -72,6 +76,8 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     stopping: frozenset[str] = frozenset()
     """The services that stop, and the jobs that do not start, because the device reboots."""
     data: DataDecision = field(default_factory=DataDecision)
+    readiness: "SiteReadiness | None" = None
+    """None until the failover loop has seen a revision with ``site_needs``, to save memory."""
 
 
 class DesiredStateInput(Struct, frozen=True, kw_only=True):
@@ -175,8 +181,10 @@ def _add_replicas(
     for slot, place in chosen.items():
         if deferred := choices[slot].deferred:
             state.held_updates[slot] = HeldUpdate(deferred, WINDOW_HOLD)
-        before = inputs.places.get(slot, place)
-        hold = update_order.dependency_hold(before, chosen, revisions, inputs.observed)
+        before = _startable_fallback(place, inputs) or inputs.places.get(slot, place)
+        hold = update_order.dependency_hold(
+            before, chosen, revisions, inputs.observed, inputs.site.readiness
+        )
         if hold is None and _needs_permit(place, inputs):
             state.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
@@ -187,6 +195,36 @@ def _add_replicas(
             if blue and new and blue == new.fallback:
                 before = structs.replace(before, version=blue)  # the green one was never promoted
         state.places[slot] = structs.replace(place, version=before.version) if hold else place
+
+
+def _startable_fallback(place: ReplicaPlace, inputs: DesiredStateInput) -> ReplicaPlace | None:
+    """Return a new replica at its rollback target, if the site is ready only for that revision.
+
+    Otherwise a replica that arrives during a blocked update would stay down.
+    """
+    site = inputs.site.readiness
+    if site is None or not _is_yet_to_start(place, inputs):
+        return None
+    rules = inputs.rollback_policy.limits
+
+    def is_startable(candidate: ReplicaPlace) -> bool:
+        signed = rules.deployment_for_replica(candidate)
+        workload = rules.workload(candidate)
+        return bool(signed and workload and not site.awaited_by_first_start(signed, workload))
+
+    if is_startable(place):
+        return None
+    target = revision_choice.rollback_target(place, rules, inputs.rollback_policy.bake.state)
+    return target if target and is_startable(target) else None
+
+
+def _is_yet_to_start(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
+    """Return whether a replica has not run here, nor in this revision on its previous device."""
+    observed = inputs.observed
+    has_run = any(each.slot == place.slot and each.started_at for each in observed.containers)
+    was_updated = inputs.site.ownership.versions.get(place.slot) == place.version
+    has_passed = inputs.rollback_policy.bake.has_passed(place.slot, place.version)
+    return observed.is_complete and not (has_run or was_updated or has_passed)
 
 
 def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:

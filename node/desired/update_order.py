@@ -9,6 +9,7 @@ once and wait in `node.reconcile.start_order`, as new replicas do.
 """
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
@@ -20,12 +21,16 @@ from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, workload_of_replica
 from node.rollout.revision_rules import DeploymentsByRevision
 
+if TYPE_CHECKING:
+    from node.desired.site_needs import SiteReadiness
+
 
 def dependency_hold(
     before: ReplicaPlace,
     places: AssignedReplicas,
     revisions: DeploymentsByRevision,
     observed: ObservedState,
+    site: "SiteReadiness | None",
 ) -> Hold | None:
     """Return the hold on a replica's update if a workload that it needs is not ready.
 
@@ -36,24 +41,27 @@ def dependency_hold(
     new = revisions.get((place.deployment, place.version))
     if before.version >= place.version or old is None or new is None:
         return None
-    awaited = _awaited_workloads(new, place.workload, workload_of_replica(before, old))
-    for needed, condition in awaited:
-        if not _is_ready(needed, condition, new, places, observed):
-            reason = f"revision {place.version} is waiting for {needed.name}"
-            return Hold("needs", "blocks update", reason)
-    return None
-
-
-def _awaited_workloads(
-    new: Deployment, name: str, old: Workload | None
-) -> list[tuple[Workload, Condition]]:
-    """Return the workloads that must be ready before a workload is updated from ``old``."""
     workloads = new.workloads_by_name
-    own = workloads.get(name)
-    if own is None or old is None or dependencies.is_run_once_job(name, workloads):
-        return []
-    if dependencies.is_port_wanted_by_dependency(old.ports, name, workloads):
-        return []
+    own = workloads.get(place.workload)
+    previous = workload_of_replica(before, old)
+    if own is None or previous is None or dependencies.is_run_once_job(own.name, workloads):
+        return None
+    local = (each.workload for each in places.values() if each.deployment == new.name)
+    if dependencies.is_port_wanted_by_dependency(previous.ports, own.name, workloads, local):
+        return None
+    needs = _local_needs(own, workloads)
+    unready = (e.name for e, outcome in needs if not _is_ready(e, outcome, new, places, observed))
+    awaited = next(unready, "")
+    if own.site_needs and not awaited:
+        awaited = site.awaited_by_update(new, own) if site else own.site_needs[0]
+    reason = f"revision {place.version} is waiting for {awaited}"
+    return Hold("needs", "blocks update", reason) if awaited else None
+
+
+def _local_needs(
+    own: Workload, workloads: Mapping[str, Workload]
+) -> list[tuple[Workload, Condition]]:
+    """Return the workloads on this device that must be ready before a workload is updated."""
     needs = map(dependencies.parse_dependency, own.needs)
     needed = ((workloads.get(each.workload), each.outcome) for each in needs)
     active = [(e, condition) for e, condition in needed if e and slot_kinds.is_active(e)]

@@ -59,7 +59,9 @@ from node.rollout.revision_rules import missing_rollback_targets
 from node.rollout.update_permits import UpdatePermits
 
 if TYPE_CHECKING:
+    from node.desired.site_needs import SiteReadiness
     from node.failover.downtime_exchange import DowntimeExchange
+    from node.failover.readiness import ReadinessExchange
 
 InspectContainerCallback = Callable[[str], Awaitable[tuple[str, Path]]]
 """A callback that takes a container's name and returns its full ID and its PID file."""
@@ -135,6 +137,7 @@ class FailoverLoop:
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _power_cuts: PowerCutGuard = field(init=False)
+    _readiness: "ReadinessExchange | None" = None
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
@@ -275,7 +278,7 @@ class FailoverLoop:
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
             self.failover.ownership = before
-            self._apply_data_conditions()
+            self._apply_start_conditions()
             return now + RETRY_DELAY
         if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
             self.request_report()  # the event with the reason reaches the hub only with a report
@@ -308,15 +311,25 @@ class FailoverLoop:
         )
         return min(each for each in times if each is not None)
 
-    def _apply_data_conditions(self) -> None:
-        """Keep replicas from running without their data, even if a decision cannot be saved."""
-        if self.data is None:
-            return
+    def _apply_start_conditions(self) -> None:
+        """Apply the state of data and dependencies, even if a decision cannot be saved."""
         old = self.agent.site_decision
-        new = self.data.decision
+        new = self.data.decision if self.data else old.data
         data = replace(old.data, waits=new.waits, stops=new.stops)
-        if data != old.data:
-            self._apply_to_agent(replace(old, data=data))
+        decision = replace(old, data=data, readiness=self._exchange_readiness(new))
+        if decision != old:
+            self._apply_to_agent(decision)
+
+    def _exchange_readiness(self, data: DataDecision) -> "SiteReadiness | None":
+        """Return the state of the site's dependencies, or None if no revision has had any."""
+        if self._readiness is None:
+            revisions = self.agent.revisions.values()
+            if not any(each.site_needs for revision in revisions for each in revision.workloads):
+                return None
+            from node.failover.readiness import ReadinessExchange  # noqa: PLC0415 - memory
+
+            self._readiness = ReadinessExchange(self.agent, self.mesh, self._power_cuts.booted_at)
+        return self._readiness.step(self.mesh.view, data, self.clock())
 
     def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
         """Return the failover input, with the limits that reboots and replicated data set."""
@@ -441,6 +454,7 @@ class FailoverLoop:
             notes={str(slot): each for slot, each in outcome.notes.items()},
             stopping=self.downtime.stopping(outcome.owned) if self.downtime else frozenset(),
             data=data,
+            readiness=self._exchange_readiness(data),
         )
 
     def _apply_to_agent(self, decision: FailoverDecision) -> None:

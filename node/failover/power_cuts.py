@@ -50,6 +50,10 @@ class PowerCutGuard:
             self._set_boot_record(BootRecord(failover.started_at))
 
     @property
+    def booted_at(self) -> float:
+        return self._boot.started_at
+
+    @property
     def wake_at(self) -> float | None:
         return self._boot.wait_ends_at if self.waiting else None
 

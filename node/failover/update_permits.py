@@ -148,7 +148,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
         workload = limits.workload_of_replica(place, newest)
         if newest is None or workload is None:
             return False
-        if workload.run or not workload.needs:
+        if workload.run or not (workload.needs or workload.site_needs):
             return workload.run is not None
         statuses = self.agent.observed.statuses
         is_waiting = any(each.slot == place.slot and each.state == "waiting" for each in statuses)

@@ -11,7 +11,8 @@ from msgspec import Struct, field
 from edge import conditions
 from edge.documents import Deployment
 from edge.model import Condition, ReplicaState, ReplicaStatus
-from node.containers.container_spec import HostSettings
+from edge.runs.dependencies import is_port_wanted_by_dependency
+from node.containers.container_spec import HostSettings, spec_digest
 from node.containers.replica import HOURS_HOLD, Container, Hold, HoldEffect, Replica
 from node.desired import active_hours
 from node.desired.decide import FailoverDecision, HeldUpdate
@@ -91,9 +92,31 @@ def _schedule_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
     needed = replica.workload.needs and start_order.awaited_dependency(
         replica, inputs.replicas, inputs.statuses, containers, inputs.host
     )
-    if needed:
+    if needed := needed or _awaited_at_site(replica, inputs):
         yield Hold("needs", "blocks start", f"waiting for {needed}")
     if slot := start_order.awaited_removal(replica, inputs.replicas, containers):
         yield Hold("volume", "blocks start", f"waiting for {slot} to stop")
     if update := inputs.held_updates.get(replica.slot):
         yield update.hold
+
+
+def _awaited_at_site(replica: Replica, inputs: HoldInput) -> str:
+    """Return the first workload of ``site_needs`` that a replica must wait for, or ""."""
+    workload = replica.workload
+    if not workload.site_needs:
+        return ""
+    started = [each for each in inputs.containers if each.slot == replica.slot and each.started_at]
+    spec = spec_digest(replica, inputs.host)
+    current = [each for each in started if each.spec == spec]
+    if any(each.is_running for each in current):  # a hold would keep new secrets from it
+        return ""
+    key = (replica.deployment, replica.version)
+    signed = next((each for each in inputs.revisions if (each.name, each.version) == key), None)
+    site = inputs.site.readiness
+    if signed is None or site is None:
+        return workload.site_needs[0]
+    ports = (port for each in started if each.is_running for port in each.ports)
+    local = (each.workload.name for each in inputs.replicas if each.deployment == signed.name)
+    if is_port_wanted_by_dependency(ports, workload.name, signed.workloads_by_name, local):
+        return ""
+    return site.awaited_by_start(signed, workload, has_run=replica.has_baked or bool(current))

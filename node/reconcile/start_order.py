@@ -63,7 +63,7 @@ def awaited_dependency(
     name = replica.workload.name
     workloads = {e.workload.name: e.workload for e in siblings}
     held_ports = (port for each in started if each.is_running for port in each.ports)
-    if dependencies.is_port_wanted_by_dependency(held_ports, name, workloads):
+    if dependencies.is_port_wanted_by_dependency(held_ports, name, workloads, local=workloads):
         return ""
     is_outdated = any(each.version > replica.version for each in siblings)
     spec = container_spec.spec_digest(replica, host)

@@ -74,6 +74,8 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
     table = {key: value for key, value in table.items() if key not in {"name", "values"}}
+    if table.pop("site_needs", None):
+        table["needs"] = [*workload.needs, *workload.site_needs]
     table["image"] = _image(workload.image)
     if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True

@@ -155,7 +155,7 @@ def _has_exited_with_zero(row: ReplicaRow) -> bool:
 
 def _starts_early(workload: Workload) -> bool:
     """Return whether a workload does not wait for a dependency to become ready."""
-    return any(dependencies.parse_dependency(e).outcome == "started" for e in workload.needs)
+    return any(each.outcome == "started" for each in dependencies.direct_dependencies(workload))
 
 
 def _clean_exit_warning(workloads: set[str]) -> str:

@@ -85,7 +85,7 @@ def test_replica_that_the_update_removes_is_not_waited_for():
     versions = {"web/db.1": 2, "web/db.2": 1, "web/api.1": 2}
     places = {slot: a.place(slot, version) for slot, version in versions.items()}
     observed = ObservedState(statuses=(a.status("web/db.1", 2), a.status("web/db.2")))
-    assert dependency_hold(a.place("web/api.1", 1), places, revisions, observed) is None
+    assert dependency_hold(a.place("web/api.1", 1), places, revisions, observed, None) is None
 
 
 def test_dependency_that_takes_over_a_port_is_not_waited_for(folder):

@@ -148,7 +148,7 @@ def unmet_dependencies(workloads: Sequence[Workload]) -> set[tuple[str, str]]:
     return {
         (workload.name, need.workload)
         for workload in filter(is_active, workloads)
-        for need in map(dependencies.parse_dependency, workload.needs)
+        for need in dependencies.direct_dependencies(workload)
         if need.workload in inactive
     }
 

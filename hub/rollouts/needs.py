@@ -1,0 +1,79 @@
+"""Resolves the workloads' ``needs`` and ``site_needs`` to the replicas of a rollout."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.names import workload_of
+from edge.placement import slot_kinds
+from edge.runs import dependencies
+from hub.rollouts.models import RolloutReplica
+
+
+def with_dependencies(
+    deployment: Deployment, units: Sequence[RolloutReplica]
+) -> tuple[RolloutReplica, ...]:
+    """Return the replicas with ``needs``, ``missing_need`` and ``is_required`` filled in."""
+    workloads = deployment.workloads_by_name
+    needs = {name: sorted(dependencies.all_dependencies(workloads, name)) for name in workloads}
+    required = {name for name in workloads if dependencies.is_run_once_job(name, workloads)}
+    required.update(*needs.values())
+    if not required:
+        return tuple(units)
+    index = _DependencyIndex(deployment)
+    resolved = {}
+    # A workload has more dependencies than any that it needs, so those are resolved first.
+    for unit in sorted(units, key=lambda each: len(needs[workload_of(each.slot)])):
+        name = workload_of(unit.slot)
+        resolved[unit.slot] = replace(
+            unit,
+            needs=tuple(e.slot for needed in needs[name] for e in index.replicas(unit, needed)),
+            missing_need=index.missing_need(unit),
+            is_required=name in required,
+        )
+        index.add(resolved[unit.slot])
+    return tuple(resolved[each.slot] for each in units)
+
+
+class _DependencyIndex:
+    """The replicas that can meet a need, by workload and by device or site."""
+
+    def __init__(self, deployment: Deployment) -> None:
+        self._version = deployment.version
+        self._workloads = deployment.workloads_by_name
+        self._at_site = dependencies.needed_at_site(deployment.workloads)
+        self._replicas: dict[tuple[str, str], list[RolloutReplica]] = {}
+
+    def add(self, unit: RolloutReplica) -> None:
+        """Add a replica. At a site, an offline one counts only if it is a job that has finished."""
+        name = workload_of(unit.slot)
+        is_finished = unit.state == "done" and unit.running == self._version
+        if unit.online or is_finished or name not in self._at_site:
+            self._replicas.setdefault(self._key(unit, name), []).append(unit)
+
+    def replicas(self, dependant: RolloutReplica, name: str) -> Sequence[RolloutReplica]:
+        return self._replicas.get(self._key(dependant, name), ())
+
+    def missing_need(self, unit: RolloutReplica) -> str:
+        """Return the workload whose absence from the site blocks a replica's update, or "".
+
+        A new replica is assigned regardless, so that its device reports what it waits for.
+        """
+        has_started = unit.running == self._version and unit.state != "waiting"
+        if not self._at_site or has_started or unit.is_first_start_on_device or not unit.online:
+            return ""
+        for name, outcome in dependencies.direct_dependencies(
+            self._workloads[workload_of(unit.slot)]
+        ):
+            replicas = self.replicas(unit, name)
+            needed = self._workloads.get(name)
+            is_expected = name in self._at_site and needed and slot_kinds.is_active(needed)
+            if is_expected and not replicas and outcome != "optional":
+                return name
+            if missing := max((each.missing_need for each in replicas), default=""):
+                return missing
+        return ""
+
+    def _key(self, unit: RolloutReplica, name: str) -> tuple[str, str]:
+        return unit.site if name in self._at_site else unit.node, name

@@ -1,0 +1,196 @@
+"""Gossips and stores which dependencies are ready at the site, for `node.desired.site_needs`.
+
+Ownership claims cannot carry this: a replica without failover has no claim, and a claim pairs the
+assigned revision with the health of any revision.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import decoding
+from edge.documents import Deployment
+from edge.errors import StoreError
+from edge.model import ReplicaPlace
+from edge.names import Counter, matches_site, site_and_number
+from edge.runs import dependencies
+from edge.runs.dependencies import Dependency
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.desired.decide import DataDecision
+from node.desired.site_needs import NeedState, SiteReadiness, need_key
+from node.device.state_files import StateFile
+from node.failover.history import MAX_SHARED_ENTRIES
+from node.failover.models import replica_hash
+from node.failover.update_permits import GossipPublisher, GossipSender
+from node.rollout.limits import workload_of_replica
+
+DEPENDENCY_WAIT = 60.0
+"""Seconds to wait for a needed service after a boot, and for an optional one that is missing."""
+READINESS_FILE = StateFile(
+    "site-readiness.json", dict[str, dict[str, Counter]], on_damage="ignore", order="deterministic"
+)
+"""Site → need → `NeedState.reached`. If the file is damaged, the neighbours' gossip restores it."""
+
+
+class ReadinessEntry(Struct, frozen=True, array_like=True):
+    """One device's gossip about one need."""
+
+    has_replica: bool = False
+    oldest: Counter = 0
+    """The oldest revision in which a replica meets the need, unless an update will remove it."""
+    newest: Counter = 0
+    reached: Counter = 0
+    is_pending: bool = False
+    """Whether one of its replicas does not meet the need."""
+
+
+class _SiteNeed(Struct, frozen=True):
+    deployment: Deployment
+    """The newest revision that has the need."""
+    dependency: Dependency
+
+    @property
+    def is_job(self) -> bool:
+        return self.deployment.workloads_by_name[self.dependency.workload].run is not None
+
+    @property
+    def boot_wait(self) -> float:
+        """Return the seconds to wait after a boot, which include any wait for a takeover."""
+        workloads = self.deployment.workloads_by_name
+        name = self.dependency.workload
+        chain = {name, *dependencies.all_dependencies(workloads, name)}
+        settings = (each.replicate for each in workloads.values() if each.name in chain)
+        return DEPENDENCY_WAIT + max((e.failover_after for e in settings if e), default=0.0)
+
+
+class ReadinessExchange:
+    """Combines the readiness of this device's replicas with that of its neighbours."""
+
+    def __init__(self, agent: Agent, mesh: GossipSender, booted_at: float) -> None:
+        self._agent = agent
+        self._gossip = GossipPublisher(mesh)
+        self._booted_at = booted_at
+        self._reached = agent.device.store.state.load(READINESS_FILE) or {}
+        self._missing_since: dict[str, float] = {}
+        self._ready_since_boot: set[str] = set()
+
+    def step(self, view: MeshView, data: DataDecision, now: float) -> SiteReadiness:
+        """Save and gossip the site's readiness, and return it."""
+        site = self._agent.device_status().site
+        needs = dict(self._site_needs(site))
+        own = {key: self._own_entry(key, need, site, data) for key, need in needs.items()}
+        entries = {key: [own[key], *_peer_entries(view, _gossip_key(site, key))] for key in needs}
+        self._track_missing(entries, now)
+        states = {key: self._state(key, need, entries[key], now) for key, need in needs.items()}
+        self._ready_since_boot &= needs.keys()
+        self._reached = {site: {key: each.reached for key, each in states.items()}}
+        with suppress(StoreError):  # the next step tries again
+            self._agent.device.store.state.save_if_changed(READINESS_FILE, self._reached)
+        self._publish(site, {key: replace(own[key], reached=states[key].reached) for key in needs})
+        return SiteReadiness(states)
+
+    def _site_needs(self, site: str) -> Iterator[tuple[str, _SiteNeed]]:
+        for _, deployment in sorted(self._agent.revisions.items()):
+            local = (each for each in deployment.workloads if matches_site(each.sites, site))
+            for entry in sorted({entry for each in local for entry in each.site_needs}):
+                dependency = dependencies.parse_dependency(entry)
+                if dependency.workload in deployment.workloads_by_name:
+                    yield need_key(deployment.name, entry), _SiteNeed(deployment, dependency)
+
+    def _own_entry(
+        self, key: str, need: _SiteNeed, site: str, data: DataDecision
+    ) -> ReadinessEntry:
+        places = [
+            place
+            for place in self._agent.assigned.values()
+            if (place.deployment, place.workload)
+            == (need.deployment.name, need.dependency.workload)
+            and site_and_number(place.slot)[0] in {site, ""}
+        ]
+        ready = {each.slot: self._ready_revision(each, need, data) for each in places}
+        # A replica that the update removes keeps its revision until the rollout is over.
+        staying = [ready[each.slot] for each in places if self._agent.is_in_newest_revision(each)]
+        return ReadinessEntry(
+            has_replica=bool(places),
+            oldest=min(filter(None, staying), default=0),
+            newest=max(ready.values(), default=0),
+            reached=self._reached.get(site, {}).get(key, 0),
+            is_pending=not all(staying),
+        )
+
+    def _ready_revision(self, place: ReplicaPlace, need: _SiteNeed, data: DataDecision) -> int:
+        """Return the revision in which a local replica meets a need, or 0."""
+        agent = self._agent
+        condition = need.dependency.outcome
+        has_failed = agent.rollouts.bake.has_failed(place.slot, need.deployment.version)
+        if condition == "optional" and has_failed:  # it may have been rolled back already
+            return need.deployment.version
+        status = next((e for e in agent.observed.statuses if e.slot == place.slot), None)
+        workload = workload_of_replica(
+            place, agent.revisions.get((place.deployment, place.version))
+        )
+        if status is None or workload is None or status.version > place.version:
+            return 0
+        is_running = any(e.slot == place.slot and e.is_running for e in agent.observed.containers)
+        if not dependencies.is_condition_met(condition, workload, status, is_running=is_running):
+            return 0
+        # An unchanged container is healthy in the new revision before its restore point is saved.
+        is_unchecked = data.checked.get(place.slot, 0) < status.version
+        if workload.replicate and (is_unchecked or place.slot in data.waits):
+            return min(status.version, place.version - 1)
+        return status.version
+
+    def _track_missing(self, entries: Mapping[str, Sequence[ReadinessEntry]], now: float) -> None:
+        """Record since when a local replica has needed a workload that no device has."""
+        agent = self._agent
+        wanted = set()
+        for place in (*agent.assigned.values(), *(e.place for e in agent.held_updates.values())):
+            revision = agent.revisions.get((place.deployment, place.version))
+            if workload := workload_of_replica(place, revision):
+                wanted |= {need_key(place.deployment, entry) for entry in workload.site_needs}
+        missing = (key for key in wanted if not any(e.has_replica for e in entries.get(key, ())))
+        self._missing_since = {key: self._missing_since.get(key, now) for key in missing}
+
+    def _state(
+        self, key: str, need: _SiteNeed, entries: Sequence[ReadinessEntry], now: float
+    ) -> NeedState:
+        newest = max(each.newest for each in entries)
+        current = min((each.oldest for each in entries if each.oldest), default=newest)
+        if newest:
+            self._ready_since_boot.add(key)
+        met = newest
+        if need.is_job:  # unlike a service, a job needs all its replicas
+            met = 0 if any(each.is_pending for each in entries) else current
+        is_missing = now >= self._missing_since.get(key, now) + DEPENDENCY_WAIT
+        return NeedState(
+            is_ready=bool(newest),
+            current=current,
+            # The limit keeps false gossip from vouching for future revisions.
+            reached=min(max(met, *(each.reached for each in entries)), need.deployment.version),
+            is_booting=key not in self._ready_since_boot and now < self._booted_at + need.boot_wait,
+            is_skipped=need.dependency.outcome == "optional" and is_missing,
+        )
+
+    def _publish(self, site: str, entries: Mapping[str, ReadinessEntry]) -> None:
+        own = [key for key, each in entries.items() if each.has_replica]
+        remembered = [key for key, each in entries.items() if each.reached and not each.has_replica]
+        keys = (*own, *remembered[:MAX_SHARED_ENTRIES])
+        self._gossip.publish(
+            {_gossip_key(site, e): msgspec.msgpack.encode(entries[e]) for e in keys}
+        )
+
+
+def _peer_entries(view: MeshView, key: str) -> Iterator[ReadinessEntry]:
+    for device, peer in view.peers.items():
+        body = view.gossip_body(device, key)
+        if body and (entry := decoding.try_decode(body, ReadinessEntry, codec=decoding.MSGPACK)):
+            yield entry if peer.is_reachable else ReadinessEntry(reached=entry.reached)
+
+
+def _gossip_key(site: str, need: str) -> str:
+    """Return a key that includes the site, because a device keeps its gossip when it moves."""
+    return f"ready:{replica_hash(f'{site}/{need}'):x}"
