@@ -137,7 +137,7 @@ class ReadinessExchange:
             return 0
         is_running = any(e.slot == place.slot and e.is_running for e in agent.observed.containers)
         if not dependencies.is_condition_met(condition, workload, status, is_running=is_running):
-            return 0
+            return status.version - 1 if status.old_running else 0
         # An unchanged container is healthy in the new revision before its restore point is saved.
         is_unchecked = data.checked.get(place.slot, 0) < status.version
         if workload.replicate and (is_unchecked or place.slot in data.waits):
