@@ -74,8 +74,6 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
     table = {key: value for key, value in table.items() if key not in {"name", "values"}}
-    if table.pop("site_needs", None):
-        table["needs"] = [*workload.needs, *workload.site_needs]
     table["image"] = _image(workload.image)
     if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True
@@ -110,6 +108,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),
+        "needs": [*workload.needs, *table.pop("site_needs", ())],
         "replicate": _replicate(workload.replicate) if workload.replicate else None,
         "env": workload.env if workload.values else _escaped(workload.env),
     }
