@@ -7,6 +7,8 @@ OPTIONAL_PACKAGES = (
     "edge.bundles.",
     "edge.services.floating_address",
     "node.bundles.",
+    "node.desired.site_needs",
+    "node.failover.readiness",
     "node.images.sharing.",
     "node.logs.forwarding.",
     "node.floating",
