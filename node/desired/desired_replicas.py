@@ -186,7 +186,8 @@ def stops_for_image_volumes(place: ReplicaPlace, revisions: DeploymentsByRevisio
     """Return whether data in an image's `VOLUME` overrides a rollout's start-first order."""
     deployment = revisions.get((place.deployment, place.version))
     rollout = deployment.rollout if deployment else None
-    return rollout is not None and order.stops_for_image_volumes(rollout)
+    workload = workload_of_replica(place, deployment)
+    return bool(rollout and workload and order.stops_for_image_volumes(rollout, workload.order))
 
 
 def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:

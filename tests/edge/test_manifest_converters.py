@@ -228,7 +228,7 @@ def test_parses_a_served_port(text: object, port: Serve) -> None:
     assert converters.parse_service_port(text) == port
 
 
-@pytest.mark.parametrize("value", ["", "8080:80", "80-90", "53/sctp", True, 8.5, "٨"])
+@pytest.mark.parametrize("value", ["", "1:8080:80", "80:", "80-90", "53/sctp", True, 8.5, "٨"])
 def test_rejects_an_invalid_served_port(value: object) -> None:
     assert '5432 or "53/udp"' in refusal(converters.parse_service_port, value)
 

@@ -138,7 +138,7 @@ def test_stop_first_estimates_downtime_and_remaining_replicas():
     assert message == (
         "web: stop-first, because host port 80 can have only one listener: each replica is"
         " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
-        " 2 of 3 replicas keep serving"
+        ' 2 of 3 replicas keep serving; for no downtime, give web order = "start-first"'
     )
 
 

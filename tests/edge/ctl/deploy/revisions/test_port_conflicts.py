@@ -33,7 +33,7 @@ def test_conflict_names_the_port_and_the_remedy():
     assert result.problem == (
         "cannot run beside revision 1 on host port 8080/tcp: web of revision 1 also"
         " publishes 8080/tcp, and serves until promotion; use another host port,"
-        ' or strategy = "canary"'
+        ' or strategy = "canary"; to switch the port at promotion, give web order = "start-first"'
     )
 
 
