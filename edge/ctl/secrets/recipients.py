@@ -14,6 +14,7 @@ them.
 """
 
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 
 import msgspec
 from msgspec.structs import replace
@@ -23,7 +24,7 @@ from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, deployment_of, workload_of
-from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds
+from edge.placement import Held, NodeView, Placement, colocation, replica_counts, slot_kinds
 
 
 class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,15 +35,37 @@ class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
     current: Mapping[Slot, Held]
 
 
+class _Schedule(msgspec.Struct, dict=True):
+    """Where a deployment would run if all candidates had its secrets; computed at most once."""
+
+    deployment: Deployment
+    candidates: RecipientCandidates
+
+    @cached_property
+    def nodes(self) -> tuple[NodeView, ...]:
+        return tuple(_with_secrets(node, self.deployment) for node in self.candidates.nodes)
+
+    @cached_property
+    def online(self) -> Placement:
+        return placement.assign([self.deployment], self.nodes, self.candidates.current)
+
+    @cached_property
+    def including_offline(self) -> Placement:
+        if all(each.reporting for each in self.nodes):
+            return self.online
+        return placement.assign([self.deployment], _as_online(self.nodes), self.candidates.current)
+
+
 def choose_recipients(
     deployment: Deployment, name: str, candidates: RecipientCandidates
 ) -> tuple[NodeName, ...]:
     """Return the sorted names of the devices that get a copy of a deployment's secret ``name``."""
-    names: set[NodeName] = set()
     # The autoscaler cannot encrypt secrets later, so plan for the most replicas.
     deployment = replica_counts.with_max_replica_count(deployment)
+    schedule = _Schedule(deployment, candidates)
+    names: set[NodeName] = set()
     for workload in _consumers(deployment, name):
-        names |= _workload_recipients(deployment, workload, name, candidates)
+        names |= _workload_recipients(schedule, workload, name, names)
     return tuple(sorted(names))
 
 
@@ -106,8 +129,11 @@ def usable_values(deployment: Deployment, devices: Iterable[EnrolledDevice]) -> 
 
 
 def _workload_recipients(
-    deployment: Deployment, workload: Workload, name: str, candidates: RecipientCandidates
+    schedule: _Schedule, workload: Workload, name: str, included: set[NodeName]
 ) -> set[NodeName]:
+    """Return a workload's recipients; those that are already ``included`` may be left out."""
+    deployment = schedule.deployment
+    candidates = schedule.candidates
     group = colocation.colocated_workloads(deployment, workload)
     if slot_kinds.is_per_device(workload):
         return {
@@ -122,11 +148,13 @@ def _workload_recipients(
         for node in candidates.nodes
         if secret_values.value_on_device(secret, per, node.site, node.name) in node.sealed
     }
-    with_secrets = tuple(_with_secrets(node, deployment) for node in candidates.nodes)
-    places = set(_places(deployment, workload, with_secrets, candidates.current))
-    if _needs_offline_devices(deployment, workload, with_secrets, candidates.current):
+    with_secrets = schedule.nodes
+    online = _places(schedule.online, workload)
+    everywhere = _places(schedule.including_offline, workload)
+    places = set(online)
+    if len(everywhere) > len(online):  # some replicas fit only on offline devices
         with_secrets = _as_online(with_secrets)
-        places.update(_places(deployment, workload, with_secrets, candidates.current))
+        places.update(everywhere)
     rest = [node for node in with_secrets if node.name not in places]
     if owner := replicated_data.replicating_workload(deployment, workload):
         sites = {node.site for node in with_secrets if node.name in places}
@@ -141,23 +169,9 @@ def _workload_recipients(
         by_site.setdefault(node.site if workload.every else "", []).append(node)
     chosen = set(places)
     for at_site in by_site.values():
-        chosen |= _standbys(deployment, workload, at_site, holders)
+        if any(node.name not in included for node in at_site):
+            chosen |= _standbys(deployment, workload, at_site, holders)
     return chosen
-
-
-def _needs_offline_devices(
-    deployment: Deployment,
-    workload: Workload,
-    nodes: tuple[NodeView, ...],
-    current: Mapping[Slot, Held],
-) -> bool:
-    """Return whether some replicas of a workload fit only on devices that are offline."""
-    if all(each.reporting for each in nodes):
-        return False
-    online, everywhere = (
-        _places(deployment, workload, e, current) for e in (nodes, _as_online(nodes))
-    )
-    return len(everywhere) > len(online)
 
 
 def _as_online(nodes: Iterable[NodeView]) -> tuple[NodeView, ...]:
@@ -195,14 +209,8 @@ def _replication_standbys(
     return {name for chosen in by_site.values() for name in chosen}
 
 
-def _places(
-    deployment: Deployment,
-    workload: Workload,
-    nodes: Iterable[NodeView],
-    current: Mapping[Slot, Held],
-) -> list[NodeName]:
+def _places(placed: Placement, workload: Workload) -> list[NodeName]:
     """Return the devices that a workload is scheduled on, or waits for because of its data."""
-    placed = placement.assign([deployment], nodes, current)
     awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}
     places = {**placed.places, **awaited}
     return [name for slot, name in places.items() if workload_of(slot) == workload.name]
@@ -221,7 +229,7 @@ def _first_placed(
     single = replace(deployment, workloads=each_once)
     # Data is ignored too: a replica would wait for the device that has its data.
     nodes = [replace(e, volumes=(), former_slots=(), data=()) for e in nodes]
-    for _ in range(count):
+    for _ in range(min(count, len(nodes))):
         rest = [node for node in nodes if node.name not in chosen]
         placed = placement.assign([single], rest, {})
         if not placed.places:
