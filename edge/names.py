@@ -111,6 +111,11 @@ def site_and_number(slot: str) -> tuple[str, int]:
     return site, int(number or 1)
 
 
+def is_numbered_at_site(slot: str) -> bool:
+    """Return whether an ID is like ``shop/web~shop-7.2``, which release 0.3.0 cannot read."""
+    return "~" in slot and "." in slot
+
+
 def matches_site(patterns: Collection[str], site: str) -> bool:
     """Return whether a list of `SitePattern` includes a site; an empty list includes all."""
     if not patterns or site in patterns:

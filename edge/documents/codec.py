@@ -7,7 +7,7 @@ from types import MappingProxyType
 import msgspec
 
 from edge import decoding, envelope, model, sealing
-from edge.documents import canonical, kinds, lenient, schemas
+from edge.documents import canonical, kinds, lenient, numbered_entries, schemas
 from edge.documents.base import Document
 from edge.documents.voices import Report
 from edge.errors import WireError
@@ -48,6 +48,11 @@ def parse(payload_type: str, body: bytes) -> Document:
 
     Call this only after the signature has been verified.
     """
+    document = _decode(payload_type, body)
+    return numbered_entries.unpack(document) if isinstance(document, Report) else document
+
+
+def _decode(payload_type: str, body: bytes) -> Document:
     shape = SHAPES.get(payload_type) or _type_for_later_schema(payload_type)
     try:
         document = msgspec.json.decode(body, type=shape)

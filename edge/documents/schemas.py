@@ -17,17 +17,20 @@ import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
 from edge import conditions, decoding
-from edge.documents import kinds, voices
+from edge.documents import kinds, numbered_entries, voices
 from edge.documents.base import struct_fields
 from edge.documents.upgrades import UpgradeStatus
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX, FAILOVER_PLAN_DEVICES_MAX_V1, Report
 from edge.model import Since
 from edge.model.value import INFORMATIONAL
+from edge.names import is_numbered_at_site
 
 DocumentPartT = TypeVar("DocumentPartT", bound=msgspec.Struct)
 
 FIRST_SCHEMA = 1
 """The schema version that every release supports."""
+SITE_SCHEMA = 12
+"""From this version on, all devices of a site must be able to read a deployment that runs there."""
 RELEASE_PREFIX = "edge-node/"
 FEATURE_PREFIX = "feature/"
 UPGRADE_PREFIX = "upgrade/"
@@ -137,6 +140,13 @@ def required_schema(part: msgspec.Struct) -> tuple[int, str]:
     return max(versions, default=(FIRST_SCHEMA, ""))
 
 
+def replica_id_schema(slot: str) -> int:
+    """Return the lowest schema version in which a replica ID is valid."""
+    if is_numbered_at_site(slot):
+        return SITE_SCHEMA
+    return SCHEMA_VERSION_BY_FEATURE[PER_SITE_REPLICA_FEATURE] if "~" in slot else FIRST_SCHEMA
+
+
 def max_failover_plan_devices(numbers: Iterable[int]) -> int:
     """Return how many devices a site's failover plan may list, given their schema versions."""
     are_new = all(number >= SCHEMA_VERSION_BY_FEATURE[LARGE_SITES_FEATURE] for number in numbers)
@@ -212,8 +222,10 @@ def downgrade_report(report: Report, supported: Notice) -> Report:
     If that would drop replicas from the report, the hub's own version is used instead, because the
     hub assumes that an unreported replica is not running.
     """
+    if supported.schema < SITE_SCHEMA:
+        report = numbered_entries.pack(report)
     downgraded = downgrade_to_schema(report, supported.schema)
-    if len(downgraded.replicas) != len(report.replicas):
+    if len(downgraded.replicas) != len(report.replicas) or downgraded.numbered != report.numbered:
         downgraded = downgrade_to_schema(report, supported.hub)
     if report.upgrade is None or downgraded.upgrade is not None:
         return downgraded

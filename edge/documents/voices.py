@@ -9,6 +9,7 @@ from edge.documents.base import Document, Id, SecretNames, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
 from edge.model.replication import DataStatus
+from edge.model.value import INFORMATIONAL
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short
 
 FAILOVER_PLAN_DEVICES_MAX_V1 = 100
@@ -91,6 +92,11 @@ class Report(Document, frozen=True, tag="report"):
         tuple[model.DeviceProblem, ...], Meta(max_length=REPORTED_PROBLEMS_MAX), Since(10)
     ] = ()
     """What the device cannot do at present, although it may run containers."""
+    numbered: Annotated[str, INFORMATIONAL] = ""
+    """The entries of ``replicas``, ``failures`` and ``data`` that need schema 12, as JSON.
+
+    It is used while the fleet has older devices. `edge.documents.parse` moves the entries back.
+    """
 
     @property
     def stream(self) -> str:

@@ -4,8 +4,8 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model.value import Value
-from edge.names import Counter, Name, Seconds, Short, SlotName, Text
+from edge.model.value import Since, Value
+from edge.names import Counter, Name, Seconds, Short, SlotName, Text, is_numbered_at_site
 
 REPLICATION_FEATURE = "replication"
 """Reported by a device that can replicate and move volumes."""
@@ -52,7 +52,11 @@ class DataStatus(Value, frozen=True):
     fields in a report. With one, a single older device would hide them for the whole fleet.
     """
 
-    slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
+    slots: Annotated[
+        tuple[SlotName, ...],
+        Meta(min_length=1, max_length=MAX_UNIT_REPLICAS),
+        Since(12, when=lambda part: any(map(is_numbered_at_site, part.slots))),
+    ]
     """The replicas that use the volumes; all belong to one deployment."""
     role: Literal["primary", "copy", "none", "unknown"]
     """Whether the device has the original, a complete copy, or neither."""

@@ -22,9 +22,12 @@ NAMED_REPLICAS_MAX = 64
 class ReplicaNames:
     """Adds the names of replicas to the service names of one device's workloads."""
 
-    def __init__(self, deployments: Mapping[str, Deployment], devices: Sequence[str]) -> None:
+    def __init__(
+        self, deployments: Mapping[str, Deployment], devices: Sequence[str], site: str = ""
+    ) -> None:
         """``devices`` are the names of the site's devices."""
         self._deployments = deployments
+        self._site = site
         self._devices = sorted(devices)
         self._owners = {each.address: each.name for each in policy.list_services(deployments)}
         """Virtual address → the service or replica that has it."""
@@ -56,15 +59,19 @@ class ReplicaNames:
             return
         workloads = self._deployments[service.deployment].workloads_by_name
         for slot in self._slots(service.deployment, workloads[label])[:NAMED_REPLICAS_MAX]:
-            host = f"{label}-{names.parts_of(slot)[2]}"
+            site, number = names.site_and_number(slot)
+            host = f"{label}-{number if site else names.parts_of(slot)[2]}"
             if names.is_name(host) and host not in workloads and (dot or host not in taken):
                 replica = self._replica(service, slot)
                 name = f"{host}{dot}{domain}"
                 yield ServiceRecord(name=name, address=replica.address, service=replica)
 
-    def _slots(self, deployment: str, workload: Workload) -> list[str]:
-        if workload.run or workload.every == "site":
+    def _slots(self, deployment: str, workload: Workload) -> Sequence[str]:
+        if workload.run:
             return []
+        if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
+            has_several = workload.replicas and names.matches_site(workload.sites, self._site)
+            return slot_kinds.site_slots(deployment, workload, self._site) if has_several else []
         if workload.every:
             return [names.node_slot(deployment, workload.name, each) for each in self._devices]
         count = min(slot_kinds.max_replicas(workload), NAMED_REPLICAS_MAX)

@@ -14,6 +14,7 @@ from edge.documents import (
     Deployment,
     Document,
     Plan,
+    Report,
     Secret,
     Tombstone,
     Trust,
@@ -76,7 +77,7 @@ class DocumentCache(Struct):
             envelope=data,
             is_end=isinstance(document, Tombstone),
             fallback=revision_kept_for_rollback(document),
-            schema=schemas.required_schema(document)[0],
+            schema=_signed_schema(document, data),
             copy_digest=compatible.copy_digest(document),
         )
         self.newest[document.stream] = cached
@@ -198,3 +199,15 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
     vouchers = {ledger.members[each].member.voucher for each in members}
     of_members = (f"{kind}/{each}" for kind in ("member", "node") for each in members)
     return (*(f"voucher/{each}" for each in sorted(vouchers)), *of_members)
+
+
+def _signed_schema(document: Document, data: bytes) -> int:
+    """Return the schema version that a reader of the envelope needs."""
+    number, _ = schemas.required_schema(document)
+    if number < schemas.SITE_SCHEMA or not isinstance(document, Report):
+        return number
+    signed_as = envelope.decode(data).payload_type  # lower if `Report.numbered` was used
+    matching = (
+        n for n in schemas.supported_schemas() if codec.payload_type(Report, n) == signed_as
+    )
+    return next(matching, number)

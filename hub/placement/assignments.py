@@ -23,10 +23,10 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import documents
-from edge.documents import Assignment, Deployment, Report, Voters
+from edge.documents import Assignment, Deployment, Report, Voters, schemas
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
-from edge.names import NodeName, Slot, deployment_of, parts_of
+from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
@@ -220,6 +220,8 @@ def _revert_causeless_moves(
             continue
         place = nodes[holder]
         node = current.statuses.get(holder)
+        if node and not _can_read_id(node, slot):
+            continue
         if slot in current.handed_over or not _may_leave(desired, slot, place, node):
             places[slot] = holder
     return _colocated(desired, previous, owners, places)
@@ -488,7 +490,8 @@ def _changed_assignments(
 ) -> Iterable[Assignment]:
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
-        replicas = _cap_replicas(contents.get(name, ()), last)
+        readable = (e for e in contents.get(name, ()) if _can_read_id(status, e.slot))
+        replicas = _cap_replicas(readable, last)
         is_exported = status.device in desired.exported
         is_ahead = is_exported or offline_sites.awaits_report(last, status.latest)
         is_due = is_exported or (last is not None and last.ahead != is_ahead)
@@ -509,6 +512,11 @@ def _changed_assignments(
         )
         latest = status.latest
         yield offline_sites.mark_ahead(new, last, latest) if is_ahead and latest else new
+
+
+def _can_read_id(device: DeviceStatus, slot: str) -> bool:
+    """Return False if a downgraded device would reject its whole assignment for this ID."""
+    return not (is_numbered_at_site(slot) and 0 < device.schema < schemas.SITE_SCHEMA)
 
 
 def _cap_replicas(

@@ -245,17 +245,18 @@ def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | 
 
 
 def _supported_slots(
-    movable: list[_Movable], members: Iterable[DeviceStatus]
+    movable: list[_Movable], members: list[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
     """Return the replicas that all of a site's devices are new enough to fail over.
 
     The second value is a warning about the other replicas, or "".
     """
-    since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.PER_SITE_REPLICA_FEATURE]
-    old = [each.name for each in members if each.schema < since]
-    supported = [each for each in movable if not old or "~" not in each.slot.slot]
+    oldest = min(each.schema for each in members)
+    supported = [each for each in movable if schemas.replica_id_schema(each.slot.slot) <= oldest]
     if len(supported) == len(movable):
         return movable, ""
+    needed = max(schemas.replica_id_schema(each.slot.slot) for each in movable)
+    old = [each.name for each in members if each.schema < needed]
     omitted = join_truncated(each.slot.slot for each in movable if each not in supported)
     return supported, f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}"
 

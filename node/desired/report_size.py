@@ -6,7 +6,7 @@ Replicas, volumes and replicated data are never left out, because the hub would 
 import msgspec
 from msgspec.structs import replace
 
-from edge.documents import Report, schemas
+from edge.documents import Report, numbered_entries, schemas
 from edge.documents.voices import REPORTED_DOCUMENTS_MAX, REPORTED_PROBLEMS_MAX
 from edge.envelope import PAYLOAD_MAX
 from edge.model import DeviceProblem, Held
@@ -36,7 +36,8 @@ def _fits(report: Report) -> bool:
 
 
 def _size(part: Report | Held) -> int:
-    return len(msgspec.json.encode(part))
+    sent = numbered_entries.pack(part) if isinstance(part, Report) else part  # the larger form
+    return len(msgspec.json.encode(sent))
 
 
 def _with_short_texts(report: Report) -> Report:

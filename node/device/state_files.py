@@ -9,11 +9,12 @@ import msgspec
 from edge import decoding, files
 from edge.errors import StoreError
 from edge.units import MIB
-from node.device import checksum
+from node.device import checksum, state_split
 
 T = TypeVar("T")
 
 DAMAGED_FOLDER = "damaged"
+SPLIT_PREFIX = "numbered-"
 
 
 class StateFile(msgspec.Struct, Generic[T], frozen=True):
@@ -27,9 +28,17 @@ class StateFile(msgspec.Struct, Generic[T], frozen=True):
     max_bytes: int = MIB
     order: Literal["deterministic"] | None = None
     """Whether dictionaries and sets are sorted."""
+    is_split: bool = False
+    """Whether release 0.3.0 validates replica IDs in this file (`node.device.state_split`)."""
 
     def encode(self, value: T) -> bytes:
         return msgspec.json.encode(value, order=self.order)
+
+    @property
+    def second_file(self) -> "StateFile[list[state_split.Entry]]":
+        """Return the file for the entries that release 0.3.0 cannot read."""
+        name = SPLIT_PREFIX + self.name
+        return StateFile(name, list[state_split.Entry], self.on_damage, self.max_bytes)
 
 
 class StateFolder:
@@ -47,7 +56,11 @@ class StateFolder:
         self._saved.pop(file.name, None)
         try:
             if content := self._read(file.name, file.max_bytes):
-                return decoding.decode(content, file.shape, f"cannot use {path}", raises=StoreError)
+                problem = f"cannot use {path}"
+                if file.is_split and (entries := self.load(file.second_file)):
+                    root = decoding.decode(content, object, problem, raises=StoreError)
+                    content = state_split.merge_entries(root, entries)
+                return decoding.decode(content, file.shape, problem, raises=StoreError)
         except StoreError:
             if file.on_damage == "raise":
                 raise
@@ -60,12 +73,13 @@ class StateFolder:
         self._saved.pop(file.name, None)
         if value is None:
             self._remove(file.name)
+            self._split_off(file, b"")
         else:
-            self._write(file.name, file.encode(value))
+            self._write(file.name, self._split_off(file, file.encode(value)))
 
     def save_if_changed(self, file: StateFile[T], value: T) -> None:
         """Replace a file unless it has this value, which spares flash and works on a full disk."""
-        content = file.encode(value)
+        content = self._split_off(file, file.encode(value))
         if file.name not in self._saved:
             with suppress(StoreError):
                 self._saved[file.name] = self._read(file.name, file.max_bytes) or b""
@@ -83,6 +97,17 @@ class StateFolder:
         with suppress(OSError):  # a full disk must not keep the device from starting
             aside.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             path.replace(aside / path.name)
+
+    def _split_off(self, file: StateFile[T], content: bytes) -> bytes:
+        """Save the entries that belong in a file's `StateFile.second_file`; return the rest."""
+        if not file.is_split:
+            return content
+        content, entries = state_split.split_entries(content)
+        if entries:
+            self.save_if_changed(file.second_file, entries)
+        elif self.exists(SPLIT_PREFIX + file.name):
+            self.save(file.second_file, None)
+        return content
 
     def _read(self, name: str, max_bytes: int) -> bytes | None:
         return checksum.read_and_verify(self.path / name, at_most=max_bytes)

@@ -12,7 +12,7 @@ from node.failover.owners import SavedFailoverState
 from node.lease.protocol import LeaseVote
 
 STATE_FILE = StateFile(
-    "failover.json", SavedFailoverState, on_damage="raise", order="deterministic"
+    "failover.json", SavedFailoverState, on_damage="raise", order="deterministic", is_split=True
 )
 """1,024 replicas take about 150 KiB."""
 LEASE_VOTES_FILE = StateFile(

@@ -444,7 +444,7 @@ class NetworkManager:
         if self._allowed_cache[0] != ledger.revision:
             self._allowed_cache = (ledger.revision, {})
             devices = [each.name for each in ledger.plan_members]
-            self._names = ReplicaNames(ledger.deployments, devices)
+            self._names = ReplicaNames(ledger.deployments, devices, ledger.site_of(ledger.me))
         cache = self._allowed_cache[1]
         for key in sorted(callers - cache.keys()):
             cache[key] = self._names.reachable_names(*key)

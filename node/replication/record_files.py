@@ -17,7 +17,7 @@ from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, 
 from node.replication.records import NO_HISTORY, UnitRecord
 
 RECORDS_FILE = StateFile(
-    REPLICATION_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=16 * MIB
+    REPLICATION_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=16 * MIB, is_split=True
 )
 HISTORY_FILE = StateFile(HISTORY_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=64 * MIB)
 

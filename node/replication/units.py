@@ -11,7 +11,14 @@ from edge import control_labels
 from edge.documents import Deployment, Node
 from edge.model import ReplicaPlace, Workload
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, Replicate
-from edge.names import deployment_of, numbered_slot, parts_of, site_slot, workload_of
+from edge.names import (
+    deployment_of,
+    is_numbered_at_site,
+    numbered_slot,
+    parts_of,
+    site_slot,
+    workload_of,
+)
 from edge.placement import colocation, data_moves, slot_kinds, volumes
 from edge.text_utils import join_truncated
 from node.replication.inputs import MoveRequest, RevisionInfo
@@ -95,7 +102,10 @@ def declared_units(
 
 def is_first_replica(unit: Unit) -> bool:
     """Return whether a unit's replicas are ones that can be replicated."""
-    return all(slot.endswith(".1") or ("~" in slot and "." not in slot) for slot in unit.slots)
+    return all(
+        slot.endswith(".1") or ("~" in slot and not is_numbered_at_site(slot))
+        for slot in unit.slots
+    )
 
 
 def groups_alike(one: Deployment, other: Deployment) -> bool:

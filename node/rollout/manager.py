@@ -49,9 +49,14 @@ BAKE_FILE = StateFile(
     on_damage="set-aside",
     max_bytes=MAX_STATE_FILE_BYTES,
     order="deterministic",
+    is_split=True,
 )
 OFFLINE_FILE = StateFile(
-    "offline-rollout.json", OfflineState, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+    "offline-rollout.json",
+    OfflineState,
+    on_damage="ignore",
+    max_bytes=MAX_STATE_FILE_BYTES,
+    is_split=True,
 )
 PEER_HEALTH_FILE = StateFile(
     "peer-health.json", SavedResults, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from edge.sim import network
 from edge.sim.network import GOOD_LAN
@@ -43,6 +44,22 @@ def test_a_per_site_replica_fails_over_within_its_site(failover: str) -> None:
     )
     standby = world.nodes[holder(world, "iot/one~a")]
     assert (standby.spec.site, standby.name != lost) == ("a", True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_the_replicas_of_a_site_stay_apart_after_a_failover(failover: str) -> None:
+    web = generators.fake_workload("web", failover, every="site")
+    web = structs.replace(web, replicas=2, sites=("a*",))
+    quiet = replace(generators.healthy_scenario(7), busy=(), link_quality=GOOD_LAN)
+    world = Simulation(replace(quiet, sites={"a": 3, "b": 1}, deployments={"shop": (web,)}))
+    world.run(CUT_AT)
+    assert world.movable_replica_ids == ("shop/web~a", "shop/web~a.2")
+    world.network.cut_links(network.links_of_host(network.BROKER, [*world.nodes, network.HUB]))
+    lost = holder(world, "shop/web~a.2")
+    world.nodes[lost].cut_power()
+    world.run(ENDS)
+    assert len({holder(world, each) for each in world.movable_replica_ids} - {lost}) == 2
 
 
 def test_a_colocation_group_fails_over_to_one_device() -> None:

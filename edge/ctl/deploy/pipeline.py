@@ -15,10 +15,12 @@ from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve
 from edge.ctl.deploy.planning import planner, secret_changes
 from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import site_checks
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Node
+from edge.errors import ConfigError
 from edge.manifest import Manifest
 
 
@@ -70,7 +72,7 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
         for notice in new_notices:
             if notice.kind == "message":  # now, because it may explain a question or an error
                 fleet.ui.print_message(notice.text)
-    draft = prepare_deploy(fleet, request)
+    draft = prepare_deploy(fleet, request, is_manifest=True)
     if not request.is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
     changed = secret_changes.changed_secrets(fleet, request)
@@ -82,6 +84,21 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
     return replace(draft, plan=plan)
 
 
-def prepare_deploy(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
+def prepare_deploy(
+    fleet: Fleet, request: DeployRequest, *, is_manifest: bool = False
+) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects."""
-    return builder.build_preview(fleet, request, planner.plan_revision(fleet, request))
+    planned = planner.plan_revision(fleet, request)
+    draft = builder.build_preview(fleet, request, planned)
+    # An old device that has joined since the deploy must not block a stop, a move or an undo.
+    was_checked = not is_manifest and site_checks.needs_upgraded_sites(draft.before)
+    if was_checked or not draft.plan.is_new_version:
+        return draft
+    hosts = set(planned.placement.places.values())
+    problem = site_checks.outdated_site_problem(draft.deployment, planned.scheduling.nodes, hosts)
+    if not problem:
+        return draft
+    problem = f"cannot deploy {request.name}: {problem}"
+    if not request.is_dry:
+        raise ConfigError(problem)
+    return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))

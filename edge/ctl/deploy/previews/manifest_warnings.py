@@ -11,7 +11,7 @@ from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
 from edge.ctl.deploy.previews import job_timeouts, seed_plan, typos, value_plan
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides, unverified
+from edge.ctl.deploy.revisions import overrides, site_checks, unverified
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import handover
 
@@ -42,6 +42,9 @@ def _warnings(
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from typos.find_likely_typos(replace(draft.impact_input, before=draft.running))
     yield from value_plan.unknown_name_warnings(draft.deployment, draft.impact_input.nodes.values())
+    yield from site_checks.unknown_site_warnings(
+        draft.deployment, draft.impact_input.nodes.values()
+    )
     progress = rotation_status.rotation_progress(request.name, rows.replicas)
     if progress.failed and not draft.changed_secrets:
         yield f"{progress.summary}; run {progress.advice}"

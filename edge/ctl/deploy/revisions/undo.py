@@ -100,6 +100,10 @@ def workloads_to_restore(
     if not keep_overrides:
         return workloads
     workloads = overrides.copy_overrides(newest, workloads)
+    for name in (each.name for each in workloads if old.together and each.every and each.replicas):
+        problem = f"revision {old.version} has `together`, which allows one replica per site"
+        advice = f"run `edgectl scale {newest.name}/{name} 1` first"
+        raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
     unmet = overrides.unmet_dependencies(workloads) - overrides.unmet_dependencies(old.workloads)
     for dependent, needed in sorted(unmet):
         problem = f"in revision {old.version}, {dependent} needs {needed}, which is stopped"
