@@ -10,6 +10,7 @@ from edge.errors import ConfigError, StoreError
 from edge.names import is_name
 from edge.text_utils import join_truncated
 
+MAX_PROBLEMS_SHOWN = 20
 _IGNORED_PREFIXES = (".", "#", "__macosx", "thumbs.db", "desktop.ini")
 _IGNORED_SUFFIXES = ("~", ".bak", ":zone.identifier")
 """These two match the files that editors and file managers leave behind."""
@@ -44,7 +45,7 @@ def read_folder(folder: Path) -> dict[str, bytes]:
             except (ConfigError, StoreError) as error:
                 problems.append(f"{path.name}: {error}")
     if problems:
-        details = join_truncated(problems, separator="\n  ")
+        details = join_truncated(problems, MAX_PROBLEMS_SHOWN, separator="\n  ")
         raise ConfigError(f"cannot use the files in {folder}; no value was set:\n  {details}")
     if not values:
         raise ConfigError(f"cannot find a value in {folder}: add a file for each site or device")

@@ -37,24 +37,31 @@ class Fleet(Hub):
         self.features = () if is_old else (rules.FEATURE,)
         self.neighbours: tuple[Neighbour, ...] = ()
         for device in DEVICES:
-            self.take(a.node(device))
+            self.take(a.node(device, site=self.site_of(device)))
         self.set_secret(1)
         for device in (*DEVICES, *DEVICES):  # the first report only gets it an assignment
             self.has(device, 1)
 
+    def site_of(self, _device: Device, /) -> str:
+        return "home"
+
+    def value_of(self, _device: Device, /) -> str:
+        return "web/pw"
+
     def set_secret(self, version: int) -> None:
         for device in DEVICES:
-            self.take(a.secret("web/pw", device, version=version))
+            self.take(a.secret(self.value_of(device), device, version=version))
         self.decide()
 
     def has(self, device: Device, version: int, **changes: Any) -> None:
         """Report that a device has this version, and that its replicas are in this state."""
         assignment = self.state.assignments.get(device.id)
         places = assignment.replicas if assignment else ()
+        stream = f"secret/{self.value_of(device)}/{device.id}"
         self.report(
             device,
             *(a.status(each.slot, term=each.term, **changes) for each in places),
-            held=(Held(stream=f"secret/web/pw/{device.id}", version=version, digest=DIGEST),),
+            held=(Held(stream=stream, version=version, digest=DIGEST),),
             neighbours=self.neighbours,
             schemas=schemas.encode_capabilities(schemas.newest_schema(), "", self.features),
         )
@@ -73,6 +80,19 @@ class Fleet(Hub):
         return [each.rotation for each in rows.replica_rows(self.state.view(self.now))]
 
 
+class TwoSites(Fleet):
+    """n1 and n3 share a site and its value."""
+
+    def __init__(self, rollout: Rollout):
+        super().__init__(rollout, web=replace(WEB, secrets_per={"pw": "site"}))
+
+    def site_of(self, device: Device, /) -> str:
+        return "far" if device == N2 else "home"
+
+    def value_of(self, device: Device, /) -> str:
+        return f"web/pw~{self.site_of(device)}"
+
+
 def rotating(rollout: Rollout | None = IN_ORDER, **options: Any) -> Fleet:
     fleet = Fleet(rollout, **options)
     fleet.set_secret(2)
@@ -87,6 +107,23 @@ def test_devices_get_the_value_in_turn():
         assert fleet.sent_to == []
         fleet.has(device, 2)
     assert (fleet.states, fleet.state.rotations) == (["current"] * 3, {})
+
+
+def test_first_site_finishes_before_the_next_begins():
+    for count in (1, 3):
+        fleet = TwoSites(replace(IN_ORDER, max_unavailable=Limit(count=count)))
+        fleet.set_secret(2)
+        for device in (N1, N3, N2):
+            assert fleet.sent_to == [device.name]
+            fleet.has(device, 2)
+        assert not fleet.state.rotations
+
+
+def test_value_of_one_site_leaves_the_others_alone():
+    fleet = TwoSites(IN_ORDER)
+    fleet.take(a.secret("web/pw~far", N2, version=2))
+    fleet.decide()
+    assert (fleet.sent_to, fleet.states) == (["n2"], ["current", "waiting", "current"])
 
 
 def test_without_limits_all_get_it_at_once():

@@ -155,6 +155,25 @@ def test_replica_waits_for_its_secret_and_then_decrypts_it(folder):
     assert open_secrets(node, replica) == {"token": b"hunter2"}
 
 
+def test_replica_uses_only_the_value_of_the_signed_site(folder):
+    node = agent(folder)
+    web = a.workload(secrets={"pw": "$PW"}, secrets_per={"pw": "site"})
+    others = [sealed_for(node, name, b"other") for name in ("web/pw", "web/pw~far", "web/pw@n1")]
+    deployment = a.signed(a.deployment(workloads=(web,)))
+    node.receive(envelope.bundle([deployment, assigned(node, WEB), *others]))
+    assert "web/pw~home" in node.replicas()[0].waits_for
+    node.receive(envelope.bundle([sealed_for(node, "web/pw~home", b"own")]))
+    node = agent(folder)
+    assert open_secrets(node, node.replicas()[0]) == {"pw~home": b"own"}
+    device = node.device.identity.device
+    member = node.ledger.members[device].digest
+    moved = a.msgspec.structs.replace(
+        a.node(a.Device("n1"), site="new"), device=device, member=member
+    )
+    node.receive(envelope.bundle([a.signed(moved)]))
+    assert "web/pw~new" in node.replicas()[0].waits_for
+
+
 def test_secrets_are_deleted_with_their_deployment_and_requested_again(folder):
     """The hub may assume that the device still has them."""
     node = agent(folder)

@@ -1,0 +1,136 @@
+"""Secrets with a value for each site or device, with a real hub. The tests build on each other."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.integration import test_secret_recipients
+from tests.support import hubs
+
+pytestmark = pytest.mark.long
+shop = test_secret_recipients.shop
+
+RELEASE_0_3 = "d4bdac93"
+MANIFEST = """name = "shop"
+[secret]
+pw = {{ per = "site" }}
+key = {{ per = "node" }}
+[workload.db]
+image = "{registry}/web:1"
+every = "site"
+secrets = {{ pw = "$PW" }}
+[workload.till]
+image = "{registry}/web:1"
+every = "*"
+secrets = {{ key = "/run/secrets/key" }}
+"""
+
+
+def enrol(shop, site, *names):
+    token = shop.ec("token", "create", "--site", site, "--uses", "2").stdout
+    for name in names:
+        shop.stage.join(name, token)
+
+
+def set_value(machine, *words, value=b"1", code=0):
+    options = ("--from-file", "-", "--yes")
+    return machine.edgectl("secret", "set", *words, *options, given=value, code=code).stderr
+
+
+def stored(shop):
+    rows = shop.rows("secret", "list")
+    return {e["name"]: (e["version"], e["nodes"]) for e in rows if e["name"].startswith("shop/")}
+
+
+def received(shop, node, name):
+    secrets = shop.stage.puppets[node].secrets
+    shop.site.until(f"{node} holds {name}", lambda: name in secrets)
+    return secrets[name]
+
+
+def test_values_are_set_before_the_first_deploy(shop):
+    enrol(shop, "shop-1", "a1", "a2")
+    keys = shop.site.folder / "keys"
+    keys.mkdir()
+    for name in ("n1", "a1", "a22"):
+        (keys / f"{name}.txt").write_text(f"key {name}\r\n")
+    shop.ec("secret", "set", "shop/key", "--from-folder", str(keys), code=3)
+    (keys / "a22.txt").rename(keys / "a2.txt")
+    assert not stored(shop)
+    shop.ec("secret", "set", "shop/key", "--from-folder", str(keys))
+    shop.ec("secret", "generate", "shop/pw", "--site", "shop-*", "--site", "lab")
+    path = shop.site.folder / "shop.toml"
+    path.write_text(MANIFEST.format(registry=shop.registry.name))
+    shop.ec("deploy", str(path), "--yes")
+    password = received(shop, "a1", "shop/pw~shop-1")
+    assert password == received(shop, "a2", "shop/pw~shop-1") != received(shop, "n1", "shop/pw~lab")
+    assert shop.held("a1")["a1"] == {"shop/pw~shop-1": password, "shop/key@a1": b"key a1"}
+    assert "secret/shop/pw~shop-1" in shop.ec("audit", "-o", "json").stdout
+
+
+def test_only_the_named_or_changed_values_are_replaced(shop):
+    before = stored(shop)
+    set_value(shop.site, "shop/pw", code=1)
+    set_value(shop.site, "shop/pw", "--node", "a1", code=1)
+    shop.ec("secret", "remove", "shop/pw", "--site", "lab", code=1)
+    (shop.site.folder / "keys/a2.txt").write_text("new")
+    shop.ec("secret", "set", "shop/key", "--from-folder", str(shop.site.folder / "keys"))
+    assert "shop-1" not in set_value(shop.site, "shop/pw", "--site", "lab", "--wait")
+    assert stored(shop) == before | {"shop/pw~lab": (2, ["n1"]), "shop/key@a2": (2, ["a2"])}
+
+
+def test_new_operator_supplies_a_new_site(shop):
+    set_value(shop.site, "shop/key", "--node", "b1", value=b"early")
+    anna = shop.operator("anna")
+    shop.ec("secret", "sync")
+    before = stored(shop)
+    enrol(shop, "shop-2", "b1")
+    assert "shop/pw --site shop-2" in anna.edgectl("secret", "sync", "--yes").stderr
+    assert "shop/pw --site shop-2" in shop.ec("doctor", code=None).stdout
+    assert received(shop, "b1", "shop/key@b1") == b"early"
+    anna.edgectl("secret", "generate", "shop/pw", "--site", "*")
+    assert stored(shop) == before | {"shop/pw~shop-2": (1, ["b1"]), "shop/key@b1": (1, ["b1"])}
+
+
+def test_edgectl_0_3_neither_overwrites_nor_spreads_a_value(shop, tmp_path):
+    export = ["git", "-c", "safe.directory=*", "archive", RELEASE_0_3, "edge"]
+    tar = subprocess.check_output(export, cwd=hubs.ROOT)
+    subprocess.run(["tar", "-x"], input=tar, cwd=tmp_path, check=True)
+
+    def old_edgectl(*words):
+        program = "from edge.ctl.main import main; raise SystemExit(main())"
+        env = os.environ | {"EDGE_HOME": str(shop.site.home), "PYTHONPATH": str(tmp_path)}
+        command = [sys.executable, "-c", program, *words, "--yes"]
+        return subprocess.run(command, cwd=tmp_path, env=env, input=b"old", check=False).returncode
+
+    before = stored(shop)
+    for name in ("shop/pw~lab", "shop/key@n1"):
+        assert old_edgectl("secret", "set", name, "--from-file", "-") != 0
+    for name in ("shop/pw", "kiosk/pin"):
+        assert old_edgectl("secret", "set", name, "--from-file", "-") == 0
+    assert old_edgectl("deploy", shop.manifest("kiosk", "pin")) == 0
+    assert old_edgectl("secret", "sync") == 0
+    shop.ec("secret", "sync")
+    assert received(shop, "a1", "kiosk/pin") == b"old"
+    assert stored(shop) == before | {"shop/pw": (1, [])}
+
+
+def test_per_is_added_only_once_each_site_has_a_value(shop):
+    path = shop.site.folder / "kiosk.toml"
+    path.write_text(path.read_text() + '\n[secret]\npin = { per = "site" }')
+    shop.ec("secret", "generate", "kiosk/pin", "--site", "shop-*")
+    assert "kiosk/pin --site lab" in shop.ec("deploy", str(path), "--yes", code=1).stderr
+    set_value(shop.site, "kiosk/pin", "--site", "lab")
+    shop.ec("deploy", str(path), "--yes")
+    shop.ec("secret", "remove", "kiosk/pin")
+    assert received(shop, "n1", "kiosk/pin~lab") == b"1"
+
+
+def test_closed_site_loses_its_value_and_none_is_generated_over_it(shop):
+    before = stored(shop)
+    assert "shop/pw~shop-2" in shop.ec("node", "revoke", "b1", "--yes").stderr
+    shop.ec("secret", "remove", "shop/pw", "--site", "shop-2")
+    shop.ec("secret", "generate", "shop/pw", "--site", "shop-2", code=1)
+    assert before.keys() - stored(shop).keys() == {"shop/pw~shop-2"}
