@@ -348,7 +348,9 @@ EXHAUSTIVE_PARTS = {
     "upgrade": Part(
         28,
         "upgrades from earlier releases, and installation with pip",
-        integration("upgrade upgrade_loop device_downgrade install pip distribution"),
+        integration(
+            "upgrade upgrade_loop device_downgrade site_version_skew install pip distribution"
+        ),
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "image-bridge": Part(

@@ -43,6 +43,7 @@ from edge.documents import (
     Voucher,
 )
 from edge.documents.upgrades import Release, ReleaseBlob, Upgrade
+from edge.names import deployment_of, workload_of
 from edge.rollout.shapes import Rollout, Wave
 from edge.sealing import OpeningKey, SigningKey
 from edge.trust.device_rules import device_id
@@ -260,11 +261,10 @@ def secret(name: str, device: Device, value: bytes = b"hunter2", version: int = 
 
 def place(slot: str, version: int = 1, **changes: Any) -> model.ReplicaPlace:
     """Return an assigned replica; deployment and workload follow from the slot."""
-    owner, _, rest = slot.partition("/")
     made = model.ReplicaPlace(
         slot=slot,
-        deployment=owner,
-        workload=rest.partition("@")[0].partition(".")[0],
+        deployment=deployment_of(slot),
+        workload=workload_of(slot),
         version=version,
     )
     return _changed(made, changes)
