@@ -182,7 +182,8 @@ def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
     """Yield the event that caused ``event``: the latest earlier one that matches its ``cause``."""
     kind, _, subject = event.cause.partition(" ")
     matching = (e for e in events if (e.node, e.kind, e.peer) == (event.node, kind, subject))
-    yield from [each for each in matching if happened_at(each) <= happened_at(event)][-1:]
+    # The times of one device's events can overlap, because each report has its own delay.
+    yield from [each for each in matching if each.id < event.id][-1:]
 
 
 def devices_reacting_to_peers(events: Iterable[Event]) -> list[str]:

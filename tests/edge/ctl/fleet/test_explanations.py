@@ -62,6 +62,14 @@ def test_history_has_the_deploy_placement_failure_and_takeover():
     ]
 
 
+def test_a_failure_that_arrived_late_is_still_the_cause_of_its_takeover():
+    earlier = event(0, "dead", node="n2", peer="n1")
+    delayed = event(5, "dead", node="n2", peer="n1", happened_at=6.1)
+    events = [earlier, *FAILOVER[:4], delayed, *FAILOVER[5:]]
+    (explanation,) = explanations.explain_replicas([replica()], events)
+    assert [each.at for each in explanation.steps] == [2, 3, 6.1, 6, 7]
+
+
 def test_finds_the_devices_that_took_over_a_replica():
     assert explanations.devices_reacting_to_peers(FAILOVER) == ["n2"]
     assert explanations.devices_reacting_to_peers(FAILOVER[:3]) == []
