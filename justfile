@@ -20,8 +20,13 @@ demo:
     {{ root }} python -m edge.lab.demo
 
 # Run what CI runs: style, types, import rules, manual, unit, simulation and integration tests
-test:
+test: _compile
     @python -m tests.everything
+
+# Otherwise all test processes of a new clone compile the same modules at the same time.
+[private]
+_compile:
+    @python -m compileall -q -j 0 edge hub netmesh node tests/support
 
 # List the parts of the long suite, or run some: `./dev night failover`, `./dev night all`
 night *PARTS:
@@ -101,9 +106,10 @@ sim *ARGS:
     python -m tests.sim.campaign general --seeds 300 --seconds 180 {{ ARGS }}
 
 # The simulations of `test`. The seeds are fixed, so a failure is caused by the change.
+# The combined campaign includes sites and jobs, and test_replay.py runs the general one.
 [private]
 _sim:
-    python -m tests.sim.campaign general sites strict jobs rollouts --first 1 --seeds 1
+    python -m tests.sim.campaign strict rollouts --first 1 --seeds 1
     python -m tests.sim.campaign combined --first 1 --seeds 3
 
 # Simulate faults in two or three sites with per-site workloads: `./dev sim-sites 1000`

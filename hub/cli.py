@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import gc
 import json
 import os
 import re
@@ -29,11 +30,18 @@ EXIT_NOT_FOUND = 3
 ONE_TIME_CODE_BYTES = 15  # 120 bits, too many to guess
 ROOT_KEY_FINGERPRINT_PATTERN = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE_UMASK = 0o077  # new files are readable by their owner only
+GC_THRESHOLD = 10_000
+"""Number of allocations between garbage collections.
+
+With Python's default of 700, the imports and each large scheduler run trigger many collections.
+"""
+
 CommandHandler = Callable[[argparse.Namespace, Settings], int]
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
+    gc.set_threshold(GC_THRESHOLD)
     options = parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)

@@ -65,11 +65,6 @@ MAX_OPEN_FILES = 65_536
 A single client address could use up a shell's default of 1,024 (see
 `hub.fleet.rate_limits.ConnectionLimits`).
 """
-GC_THRESHOLD = 10_000
-"""Number of allocations between garbage collections.
-
-With Python's default of 700, one scheduler run on a large fleet triggers many slow collections.
-"""
 REPORT_FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
 SCHEDULER_IDLE_TO_BUSY_RATIO = 2.0
@@ -126,7 +121,6 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leader: LeaderContex
         storage.load_history(writer.history, settings.state, time.time(), log)
         # Exclude long-lived objects from garbage collection, which delays every response.
         gc.freeze()
-        gc.set_threshold(GC_THRESHOLD)
         await _serve(settings, writer, stop, leader)
         await writer.flush()
         return writer.replaced.is_set()

@@ -1,5 +1,6 @@
 """Settings for all tests: repeatable examples, and a timeout for each test."""
 
+import functools
 import gc
 import os
 import shutil
@@ -9,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import hypothesis
+import nacl.bindings
 import pytest
 
 # A background job of a script ignores SIGINT and SIGQUIT, and the programs that tests
@@ -18,6 +20,10 @@ signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
 # With the default of 700 allocations, the garbage collector slows down the simulations.
 gc.set_threshold(20_000)
+
+# Tests derive, sign and verify the same bytes again and again. These functions are pure.
+for name in ("crypto_scalarmult", "crypto_sign", "crypto_sign_open", "crypto_sign_seed_keypair"):
+    setattr(nacl.bindings, name, functools.lru_cache(512)(getattr(nacl.bindings, name)))
 
 pytest_plugins = ["tests.timing"]
 

@@ -19,7 +19,7 @@ from tempfile import NamedTemporaryFile
 
 from tests import night
 
-UNIT_SHARDS = ("tests/edge", "tests/sim", "tests/hub", "tests/node", "tests/adversary")
+UNIT_SHARDS = ("tests/edge", "tests/node", "tests/sim", "tests/hub", "tests/adversary")
 """Each folder gets one pytest process. With xdist, every worker would collect all tests."""
 PLAIN_ASSERTS = "--assert=plain"
 """Rewriting assertions is slow in a new clone. The retry of a failed file prints their values."""
@@ -27,12 +27,13 @@ FOREGROUND = ("integration",)
 BACKGROUND = (
     "_format",
     "lint",
-    "arch",
-    "types",
-    "_sim",
-    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS),
+    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[:2]),
     f"_unit tests {PLAIN_ASSERTS} " + " ".join(f"--ignore={folder}" for folder in UNIT_SHARDS),
+    "types",
+    *(f"_unit {folder} {PLAIN_ASSERTS}" for folder in UNIT_SHARDS[2:]),
+    "_sim",
     "docs",
+    "arch",
 )
 """These run at low priority, on the CPU time that the labs leave while they wait.
 

@@ -110,9 +110,17 @@ def statements(inside: ast.AST) -> Iterator[ast.AST]:
             yield from statements(node)
 
 
+def long_definitions(text: str) -> str:
+    """Drop the short top-level definitions, because parsing all code takes long."""
+    pieces = re.split(r"\n\n\n(?=def |async def |class |@)", text)
+    if any(piece.count('"' * 3) % 2 or piece.count("'" * 3) % 2 for piece in pieces):
+        return text  # a string contains code
+    return "\n".join(piece for piece in pieces if piece.count("\n") >= LONGEST_FUNCTION)
+
+
 def functions(path: Path) -> Iterator[tuple[str, int]]:
     """Each function's name and its length in lines without the docstring."""
-    for node in statements(syntax_tree(path)):
+    for node in statements(ast.parse(long_definitions(path.read_text()))):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             first = node.body[0]
             has_docstring = ast.get_docstring(node) is not None
@@ -147,6 +155,12 @@ def test_class_names_are_unique_within_a_package() -> None:
 def test_every_function_fits_on_a_screen() -> None:
     found = [(dotted(path), *f) for path in SOURCES for f in functions(path)]
     assert [each for each in found if each[-1] > LONGEST_FUNCTION] == []
+
+
+def test_a_function_just_over_the_limit_is_found(tmp_path) -> None:
+    path = tmp_path / "module.py"
+    path.write_text("x = 1\n\n\ndef f():\n" + "    x\n" * LONGEST_FUNCTION + "\n\ndef g(): ...\n")
+    assert dict(functions(path))["f"] == LONGEST_FUNCTION + 1
 
 
 def test_no_subprocess_imports_from_the_working_directory() -> None:

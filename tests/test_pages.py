@@ -80,6 +80,9 @@ def split_short_options(option: str) -> tuple[str, ...]:
     return tuple(f"-{each}" for each in option[1:]) if is_combined else (option,)
 
 
+PARSERS = {"edge-hub": hub.cli.parser(), "edge-node": node.cli.parser()}
+
+
 @pytest.mark.parametrize(("place", "words"), sorted(set(commands())))
 def test_each_documented_command_and_option_exists(place: str, words: tuple[str, ...]) -> None:
     program, *rest = words
@@ -89,7 +92,7 @@ def test_each_documented_command_and_option_exists(place: str, words: tuple[str,
     if program == "edgectl":
         assert given <= options_of_edgectl(rest)
         return
-    parser = (hub.cli if program == "edge-hub" else node.cli).parser()
+    parser = PARSERS[program]
     arguments = [*rest, "x", "x"]  # prose may leave out up to two required arguments
     assert set(parser.parse_known_args(arguments)[1]) <= {"x"}
 

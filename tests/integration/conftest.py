@@ -33,6 +33,8 @@ class LabScheduling(LoadFileScheduling):
 def pytest_configure(config: pytest.Config) -> None:
     """Fork hubs in the short suite only. Labs and the long suite cover the cold start."""
     hubs.Site.is_forked = config.getoption("share_labs")
+    if hubs.Site.is_forked:  # no test here needs the public CAs, which every deploy would parse
+        os.environ["SSL_CERT_FILE"] = os.devnull
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log) -> LabScheduling | None:

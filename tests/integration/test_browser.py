@@ -134,7 +134,8 @@ def test_site_page_shows_measured_failover_times_live(fleet, visitor):
     expect(steps.filter(has_text="prices.1 answers on")).to_be_visible()
     output = fleet.edgectl("events", "--since", "1h", "-o", "json").stdout
     events = [json.loads(line) for line in output.splitlines()]
-    (served,) = (e for e in events if e["kind"] == "served" and e["peer"] == holder)
+    (served,) = (e for e in events if e["kind"] == "served" and e["deployment"] == "prices")
+    assert served["peer"] == holder
     assert 0 < served["dead_after"] < served["served_after"]
     expect(steps.filter(has_text=f"+{served['served_after']:.1f} s")).to_be_visible()
     deaths = [e for e in events if e["kind"] == "dead" and e["peer"] == holder]
