@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement, units
+from edge import units
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import value_plan
 from edge.ctl.deploy.previews.impact import ImpactInput
@@ -27,7 +27,10 @@ def add_site_overview(plan: DeployPlan, planned: PlannedRevision) -> DeployPlan:
     """Return the preview with the data that `summarise` and `only_site` need."""
     site_of = {str(each.name): str(each.site) for each in planned.scheduling.nodes}
     unplaced = planned.placement.unplaced
-    line_sites = {placement.explain(each): site_and_number(each.slot)[0] for each in unplaced}
+    line_sites = {
+        text: site_and_number(each.slot)[0] or site_of.get(each.slot.partition("@")[2], "")
+        for text, each in zip(plan.unplaced, unplaced, strict=False)
+    }
     failover = planned.failover
     line_sites.update(zip(failover.voters, (e.site for e in failover.documents), strict=True))
     placed = {site_of.get(each.node, "") for each in plan.changes}

@@ -231,3 +231,12 @@ def test_offline_wave_suggests_promote():
         rollout_view(unit(1, online=False), phase="paused"),
     ):
         assert rollout_text.offline_devices_hint(other) == ()
+
+
+def test_progress_at_many_sites_counts_sites_and_names_those_with_a_fault():
+    replicas = [unit(n, site=f"shop-{n // 2}", wanted=2) for n in range(2, 100)]
+    view = rollout_view(proved(1), *replicas, proved(100, site="kiosk"), bad(101, site="kiosk"))
+    for lines in (rollout_text.progress_log_lines(view), rollout_text.live_view_lines(view, a.NOW)):
+        assert len(lines) <= 6
+        assert any("0 of 50 sites" in each for each in lines)
+        assert any("exit code 1" in each and "kiosk" in each for each in lines)

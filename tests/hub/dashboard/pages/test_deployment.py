@@ -5,7 +5,7 @@ from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment
 from hub.dashboard.pages.deployment import DeploymentPage
 from hub.dashboard.parts.times import TimeFormatter
-from tests.support import builders, rollout_hub
+from tests.support import builders, corner_shops, rollout_hub
 from tests.support.rollout_hub import N1, Hub
 
 
@@ -87,3 +87,12 @@ def test_lists_virtual_machines_for_their_console_commands() -> None:
     hub.take(builders.deployment(version=2, workloads=(till, builders.workload())))
     hub.decide()
     assert page(hub).machines == ["web/till"]
+
+
+def test_many_sites_with_missing_replicas_get_one_row_each() -> None:
+    shops = corner_shops.healthy_fleet()
+    for name in (f"store-{store}-till-{till}" for store in range(1, 8) for till in (1, 2)):
+        shops.run(name, f"tills/till@{name}", state="backing-off", healthy=False)
+    result = page(shops.settle(), "tills")
+    assert [each.more_at_site for each in result.pending] == [1] * 7
+    assert "1 of 8 sites" in result.text

@@ -1,8 +1,11 @@
+from msgspec.structs import replace
+
 from hub.api import rollout_rows
 from hub.dashboard.parts import waves
 from hub.dashboard.parts.waves import RolloutWaveProgress
 from tests.support import rollout_hub
 from tests.support.rollout_hub import LIMITS, N2, Hub
+from tests.support.rollout_samples import bad, proved, rollout_view
 
 
 def wave_views(hub: Hub) -> tuple[RolloutWaveProgress, ...]:
@@ -38,3 +41,10 @@ def test_finished_wave_is_unchanged_when_a_device_goes_offline() -> None:
     hub.away(N2)
     hub.decide()
     assert wave_views(hub) == finished
+
+
+def test_many_sites_get_the_badge_of_their_worst_replica() -> None:
+    replicas = [proved(n, site=f"shop-{n // 2}") for n in range(2, 14)]
+    row = rollout_view(*replicas, bad(14, site="shop-1"))
+    _, second = waves.rollout_waves(row, replace(LIMITS, waves_by="site"))
+    assert second.counts == {"down": 1, "ok": 5}

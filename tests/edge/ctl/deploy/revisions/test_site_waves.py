@@ -3,14 +3,18 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff
+from edge import manifest, revision_diff, rollout_status
 from edge.ctl.apply import export
 from edge.ctl.deploy.revisions import undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.errors import ManifestError
-from edge.rollout import waves
+from edge.rollout import waves, windows
 from edge.rollout.shapes import WHOLE, Limit, Wave
+from hub.rollouts import budget
+from hub.rollouts.models import RolloutReplica
+from node.rollout.revision_rules import RolloutGates, check_update
 from tests.support import builders as a
+from tests.support.rollout_samples import proved, rollout_view, unit
 
 SHOP = """
 name = "shop"
@@ -112,3 +116,24 @@ def test_an_export_has_the_same_settings(settings):
     revision = signed(settings)
     exported = manifest.parse(export.export_manifest(revision).text)
     assert wave_resolution.with_rollout_settings(revision, exported, shops(40), 1) == revision
+
+
+@pytest.mark.parametrize("is_online", [True, False])
+def test_another_deploy_may_replace_only_a_canary_that_is_stuck(is_online):
+    revision = signed('waves = ["site=shop-7", "100%"]')
+    status = rollout_view(proved(node="db-7"), unit(node="till-7", online=is_online))
+    assert rollout_status.needs_other_waves(revision, status) != is_online
+
+
+def test_hub_and_devices_open_the_window_for_a_whole_site_at_once():
+    window = 'window = { opens = "0 2 * * *", lasts = "2h", spread = "1h" }'
+    revision = signed(f'waves = ["100%"]\n{window}')
+    opens = windows.opens_next(revision.rollout.window, a.NOW)
+    start = opens + windows.own_delay(revision.rollout.window, "shop-7")
+    state = budget.maintenance_window_state(revision.rollout, opens)
+    early, due = (RolloutGates(site="shop-7", at=at) for at in (start - 1, start))
+    for node in ("db-7", "till-7"):
+        replica = RolloutReplica(slot="", node=node, site="shop-7", running=1)
+        assert state.earliest_update_time(replica) == start
+        assert check_update(revision, early, node, is_running=True)
+        assert not check_update(revision, due, node, is_running=True)

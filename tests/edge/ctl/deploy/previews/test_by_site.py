@@ -1,0 +1,69 @@
+"""The deploy preview for many sites, and for one of them."""
+
+from msgspec.structs import replace
+
+from edge import placement
+from edge.ctl.deploy.planning.planner import PlannedRevision
+from edge.ctl.deploy.previews import by_site, plan_text
+from edge.ctl.deploy.previews.plan import make_deploy_plan
+from edge.ctl.failover import prediction
+from edge.ctl.failover.initial_voters import FailoverPlan
+from edge.ctl.secrets.distribution import SecretChanges
+from tests.support import builders as a
+from tests.support.deploy_plans import impact_input, version, view
+
+SHOP = version(
+    1,
+    a.workload("app", every="*", site_needs=("db",)),
+    a.workload("db", every="site", failover="available"),
+)
+
+
+def preview(shops):
+    """Return the plan and its input, for shops of three devices and two odd sites."""
+    nodes = (
+        *(replace(view(f"n{n}"), site=f"shop-{n // 3}") for n in range(3 * shops)),
+        replace(view("alone"), site="stall"),
+        replace(view("drained", scheduling="drained"), site="closed"),
+    )
+    placed = placement.assign([SHOP], nodes, {})
+    inputs = prediction.FailoverInput(deployment=SHOP, nodes=nodes, places=placed.places)
+    planned = PlannedRevision(
+        deployment=SHOP,
+        before=None,
+        running=None,
+        older=(),
+        has_failed=False,
+        secret_changes=SecretChanges(),
+        placement=placed,
+        current_nodes={},
+        scheduling=inputs,
+        failover=FailoverPlan(documents=(), voters=(), predictions=(), movable_lan_workloads=()),
+        site_conflicts=(),
+    )
+    plan = make_deploy_plan(None, SHOP, placed, {})
+    plan = replace(plan, prospects=prediction.describe_failover(inputs))
+    return by_site.add_site_overview(plan, planned), impact_input(None, SHOP, *nodes)
+
+
+def test_the_text_does_not_grow_with_the_sites_but_names_those_with_a_problem():
+    few, many = (plan_text.format_plan(preview(shops)[0]) for shops in (6, 30))
+    assert few.count("\n") == many.count("\n")
+    assert all(each in many for each in ("32 sites", "db → app", "stall", "db~closed"))
+
+
+def test_a_few_sites_are_listed_in_full():
+    assert "db~shop-2" in plan_text.format_plan(preview(3)[0])
+
+
+def test_json_has_every_replica_and_site():
+    result = plan_text.plan_to_json(preview(30)[0])
+    assert (len(result["changes"]), len(result["prospects"])) == (122, 32)
+
+
+def test_one_site_is_listed_without_the_others():
+    plan = by_site.only_site(*preview(9), "shop-7")
+    text = plan_text.format_plan(plan)
+    assert {each.node for each in plan.changes} == {"n21", "n22", "n23"}
+    assert "db~shop-7" in text
+    assert not any(each in text for each in ("shop-1", "stall", "closed", "drained"))
