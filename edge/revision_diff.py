@@ -13,7 +13,7 @@ import msgspec
 
 from edge import folders, units
 from edge.documents import Deployment
-from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
+from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, ValueTable, Volume, Workload
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import format_host_for_url, join_truncated, pluralise
@@ -201,7 +201,9 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
     for name, child in _entries(value):
         path = f"{prefix}{name}"
         is_table = isinstance(child, msgspec.Struct | dict)
-        if isinstance(child, Mount):
+        if isinstance(child, ValueTable):
+            leaves |= _flatten_values(name, child)
+        elif isinstance(child, Mount):
             entries = child.folder.entries if child.folder else ()
             leaves |= _flatten(child, f"{path}.")
             leaves |= {f"{path}/{each.path}": each for each in entries}
@@ -214,6 +216,15 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
     if isinstance(value, Rollout):
         leaves["waves"] = leaves.pop("written_waves") or value.waves
     return leaves
+
+
+def _flatten_values(key: str, table: ValueTable) -> dict[str, object]:
+    key = f'"{key}"' if "." in key else key
+    return {
+        f"values.{key}": table.default,
+        **{f"values.site.{name}.{key}": text for name, text in table.site.items()},
+        **{f"values.node.{name}.{key}": text for name, text in table.node.items()},
+    }
 
 
 def _entries(value: object) -> Iterator[tuple[str, object]]:
@@ -248,7 +259,7 @@ def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
     return lambda value: formatter(value) if value else ""
 
 
-KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets"})
+KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets", "values"})
 """The manifest tables in which "" is a real value and does not mean "not set"."""
 FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Image: format_image,

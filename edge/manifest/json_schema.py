@@ -9,6 +9,7 @@ from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
     NAME,
+    TEXT,
     TEXT_OR_INTEGER,
     Field,
     Schema,
@@ -41,6 +42,7 @@ def manifest_schema() -> Schema:
         "sites": Field(WORKLOAD_FIELDS["sites"].schema, "The default `sites` of all workloads."),
         "together": Field(BOOLEAN, "Run all workloads on the same device. Default: false."),
         "secret": secret_table.SECRET_FIELD,
+        "values": Field(_values(), "The texts of @{KEY} placeholders: defaults and overrides."),
         "rollout": Field(
             _rollout(), "How a new revision replaces the old one. Default: all at once."
         ),
@@ -56,6 +58,15 @@ def _workload() -> Schema:
     table = table_of({key: WORKLOAD_FIELDS[key] for key in KEY_ORDER.split()} | WORKLOAD_FIELDS)
     sources = [{"required": [key]} for key in ("image", "build", "disk")]
     return {"description": "A container, job or virtual machine.", **table, "oneOf": sources}
+
+
+def _values() -> Schema:
+    overrides = {**map_of(map_of(TEXT)), "propertyNames": NAME}
+    keys = {
+        "site": Field(overrides, "The values of single sites, in [values.site.NAME]."),
+        "node": Field(overrides, "The values of single devices, in [values.node.NAME]."),
+    }
+    return table_of(keys) | map_of(TEXT)
 
 
 def _rollout() -> Schema:

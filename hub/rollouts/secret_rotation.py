@@ -398,7 +398,8 @@ class _Step:
                 continue
             old = self.inputs.history.deployment(place.deployment, running.version)
             before = old.workloads_by_name.get(place.workload) if old else None
-            if not (before and replacement.can_keep_container(before, self.workloads[before.name])):
+            after = self.workloads[place.workload]
+            if not (before and replacement.can_keep_container(before, after, device.status)):
                 return True
         return False
 

@@ -135,8 +135,13 @@ def check_readable(name: str, workloads: Iterable[Workload]) -> None:
     for workload in workloads:
         number, field = schemas.required_schema(workload)
         if number >= COMPOSE_SCHEMA:
-            problem = f"{name}/{workload.name}: Tutti {OLD_RELEASE} cannot read `{field}`"
-            raise ConfigError(f"{problem}; remove that setting, or unset {COMPATIBILITY_VARIABLE}")
+            raise unreadable_error(f"{name}/{workload.name}", field)
+
+
+def unreadable_error(subject: str, field: str) -> ConfigError:
+    """Return the error for a setting that a forced downgrade cannot convert."""
+    problem = f"{subject}: Tutti {OLD_RELEASE} cannot read `{field}`"
+    return ConfigError(f"{problem}; remove that setting, or unset {COMPATIBILITY_VARIABLE}")
 
 
 def outdated_devices(

@@ -11,6 +11,7 @@ from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepRes
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import Snapshot
+from edge.documents import Deployment, schemas
 from edge.names import workload_of
 from edge.text_utils import join_truncated
 
@@ -47,6 +48,8 @@ def downgrade_workloads(request: DeployRequest, fleet: Fleet) -> StepResult:
     )
     if has_built or not request.is_compose:  # no downgrade gets a built image to an old device
         return request, ()
+    if _required_schema(request)[0] > downgrade.COMPOSE_SCHEMA:  # no step removes newer settings
+        return request, ()
     if any(each.replicate for each in request.workloads):  # an old device could start it empty
         return request, ()
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
@@ -60,6 +63,9 @@ def downgrade_workloads(request: DeployRequest, fleet: Fleet) -> StepResult:
 
 def downgrade_on_request(request: DeployRequest) -> StepResult:
     """Return a request that 0.2.0 can read, and what is lost; raise if that is impossible."""
+    number, field = _required_schema(request)
+    if number > downgrade.COMPOSE_SCHEMA:
+        raise downgrade.unreadable_error(request.name, field)
     if not request.is_compose:
         downgrade.check_readable(request.name, request.workloads)
         return request, ()
@@ -69,6 +75,20 @@ def downgrade_on_request(request: DeployRequest) -> StepResult:
         return request, ()
     lines = downgrade.format_forced_warnings(request.name, losses)
     return replace(request, workloads=workloads), [DeployNotice(each) for each in lines]
+
+
+def _required_schema(request: DeployRequest) -> tuple[int, str]:
+    """Return the schema version of the whole revision, and the setting that needs it."""
+    revision = Deployment(
+        fleet="",
+        name=request.name,
+        version=0,
+        issued_at=0,
+        workloads=request.workloads,
+        together=request.together,
+        rollout=request.rollout,
+    )
+    return schemas.required_schema(revision)
 
 
 def _outdated_machines(

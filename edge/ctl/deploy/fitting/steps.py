@@ -15,6 +15,7 @@ from edge.ctl.deploy.fitting import (
     empty_volumes,
     kept_volumes,
     old_machines,
+    running_values,
     swarm_fitting,
 )
 from edge.ctl.deploy.loading import deployed_reading, images
@@ -87,6 +88,17 @@ def fit_compose_defaults(
     return replace(request, workloads=workloads), notices
 
 
+def check_running_values(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Refuse to stop a replica only because it lacks a value."""
+    if any(each.value_tables for each in request.workloads):
+        rows = request.expected_status(fleet.snapshot)
+        views = device_rows.scheduler_views(rows.nodes, fleet.ledger)
+        running = device_rows.devices_by_replica(rows.replicas, request.name)
+        labelled = device_rows.with_extra_labels(views, rows.labels)
+        running_values.check_running_values(request, labelled, running)
+    return request, ()
+
+
 def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Send auto-detected secrets as plain text where encryption is impossible."""
     if not request.optional_secrets:
@@ -139,6 +151,7 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     keep_released_images,  # later steps depend on the images
     check_unverified_scope,
     fit_compose_defaults,  # settles the placement, and so the devices that later steps consider
+    check_running_values,
     old_machines.drop_large_folders,  # the downgrade cannot convert them
     old_machines.downgrade_workloads,
     fall_back_to_plaintext,  # for the secrets that the downgrade has left

@@ -20,7 +20,7 @@ from edge.ctl.deploy.loading.project_folder import (
 )
 from edge.ctl.home import contexts
 from edge.errors import ManifestError
-from edge.manifest import Manifest, builds, folder_archives
+from edge.manifest import Manifest, builds, folder_archives, values
 from edge.units import KIB
 
 if TYPE_CHECKING:
@@ -90,10 +90,12 @@ def _explain_kubernetes(text: str, file: str) -> Iterator[None]:
 
 def check_size(parsed: Manifest) -> None:
     """Raise if the workloads and their files alone are too large to be signed."""
-    size = len(msgspec.json.encode([each.template for each in parsed.workloads]))
+    workloads = [each.template for each in parsed.workloads]
+    size = len(msgspec.json.encode(workloads))
     if size > envelope.PAYLOAD_MAX:
         problem = f"cannot deploy {size} bytes: a deployment holds at most {envelope.PAYLOAD_MAX}"
-        raise ManifestError(f"{problem}; put large files into an image", file=parsed.file)
+        advice = values.size_advice(workloads) or "put large files into an image"
+        raise ManifestError(f"{problem}; {advice}", file=parsed.file)
 
 
 def is_compose(file: str, text: str) -> bool:

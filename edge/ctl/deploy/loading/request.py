@@ -21,6 +21,7 @@ from edge.manifest import Manifest
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Workload
+from edge.rollout.shapes import Rollout
 
 if TYPE_CHECKING:
     from edge.ctl.build.upload import ImageUploader
@@ -38,6 +39,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     workloads: tuple[Workload, ...]
     apply_rollout: RolloutResolver
+    rollout: Rollout | None = None
+    """The manifest's rollout settings, without their waves."""
     together: bool = False
     """Whether all workloads are co-located on one device."""
     set: str = ""
@@ -135,6 +138,7 @@ def build_request(
             deployment, parsed, devices, fallback
         ),
         port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
+        rollout=parsed.rollout.template if parsed.rollout else None,
         together=parsed.together,
         default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
         origins=origins.manifest_origins(parsed, workloads),

@@ -19,6 +19,7 @@ from edge.model import (
     Serve,
     Tmpfs,
     Ulimit,
+    ValueTable,
     Volume,
     Workload,
 )
@@ -141,6 +142,10 @@ NON_DEFAULTS = {
     "seeds": {"files": Folder()},
     "network_from": "vpn",
     "reload": "HUP",
+    "value_tables": {"table": ValueTable(default="1")},
+    "order": "start-first",
+    "site_needs": ("db",),
+    "secrets_per": {"token": "site"},
     "disk": a.image(),
 }
 """Each field of a workload with another value than the default."""
