@@ -27,6 +27,8 @@ from edge.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
 """The workload keys that come first in an exported manifest."""
+KEYS_NOT_WRITTEN = frozenset({"name", "values", "value_tables", "secrets_per"})
+"""The fields of a workload that come from elsewhere than a key of its table."""
 
 
 class ExportedManifest(Struct, frozen=True, kw_only=True):
@@ -45,6 +47,10 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     files = dict[str, str]()
     if deployment.together:
         lines.append("together = true")
+    lines += toml.values_lines(_values(deployment.workloads))
+    per = {k: {"per": v} for each in deployment.workloads for k, v in each.secrets_per.items()}
+    if per:
+        lines += ["", "[secret]", *toml.table_lines(per)]
     seeds = volumes.seeds_by_volume(deployment.workloads)
     sources = {volume: f"{deployment.name}_{volume}" for volume in sorted(seeds)}
     for workload in deployment.workloads:
@@ -60,6 +66,19 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     return ExportedManifest(text="\n".join([*lines, ""]), files=files, folders=folders)
 
 
+def _values(workloads: Iterable[Workload]) -> dict[str, Any]:
+    """Return the ``[values]`` table from which the workloads got their entries."""
+    tables = {key: table for each in workloads for key, table in each.value_tables.items()}
+    values: dict[str, Any] = {}
+    for key, table in sorted(tables.items()):
+        if table.default is not None:
+            values[key] = table.default
+        for kind, texts in (("site", table.site), ("node", table.node)):
+            for name, text in texts.items():
+                values.setdefault(kind, {}).setdefault(name, {})[key] = text
+    return values
+
+
 def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
     """Return a unique local file name for each of a workload's files."""
     names: dict[str, str] = {}
@@ -73,7 +92,7 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
-    table = {key: value for key, value in table.items() if key not in {"name", "values"}}
+    table = {key: value for key, value in table.items() if key not in KEYS_NOT_WRITTEN}
     table["image"] = _image(workload.image)
     if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True
