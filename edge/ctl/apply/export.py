@@ -110,6 +110,10 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         del table["health"]["command"]
     if workload.run:
         table["run"].pop("http_private", None)
+        if workload.run.at:  # the default depends on `every`
+            table["run"]["spread"] = workload.run.spread
+        else:
+            table["run"].pop("spread", None)
         table["run"] |= {} if workload.run.has_timeout else {"timeout": sections.NO_TIMEOUT_TEXT}
     published = dict.fromkeys((*workload.ports, *ports.http_trigger_host_ports(workload)))
     if workload.every and not workload.replicas:
