@@ -9,13 +9,12 @@ from dataclasses import replace
 
 import msgspec
 
-from edge import names
+from edge import names, substitution
 from edge.manifest import converters, kernel, mounts, scalars, values
 from edge.manifest.drafts import Draft, FileDraft, Manifest
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import FILE_MAX, FILES_MAX, ValueTable
 from edge.names import FACT_PREFIX
-from edge.placement import substitution
 
 MAX_FILE_COUNT = 64  # `edge.model.Workload.files`
 FileReader = Callable[[str], bytes]

@@ -27,7 +27,7 @@ from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import Workload
 from edge.names import DeploymentName, site_patterns_overlap
 from edge.placement import ports, slot_kinds
-from edge.placement.substitution import NODE_LABEL
+from edge.substitution import NODE_LABEL
 from edge.units import KIB
 
 MAX_MANIFEST_BYTES = 64 * KIB  # a quarter of the largest document it may become

@@ -5,13 +5,12 @@ from dataclasses import replace
 
 import msgspec
 
-from edge import names
+from edge import names, substitution
 from edge.manifest import converters, scalars
 from edge.manifest.drafts import Draft
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, expect_table
 from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, ValueTable, Workload
-from edge.placement import substitution
-from edge.placement.substitution import NODE_LABEL, SITE_LABEL
+from edge.substitution import NODE_LABEL, SITE_LABEL
 from edge.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`

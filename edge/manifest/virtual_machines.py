@@ -10,7 +10,7 @@ from edge.manifest import references, scalars, sections
 from edge.manifest.fields import Place, TomlTable
 from edge.model import Volume, Workload
 from edge.placement import slot_kinds
-from edge.placement.substitution import NODE_LABEL
+from edge.substitution import NODE_LABEL
 from edge.units import MIB
 from edge.virtual_machines import DATA_DISKS_FOLDER, QEMU_IMAGE
 

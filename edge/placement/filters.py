@@ -18,11 +18,11 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge import secret_values
+from edge import secret_values, substitution
 from edge.documents import schemas
 from edge.model import Image, Resources, Workload
 from edge.names import Slot, matches_site
-from edge.placement import cdi, device_files, platforms, ports, slot_kinds, substitution
+from edge.placement import cdi, device_files, platforms, ports, slot_kinds
 from edge.placement.views import Load, NodeView, free_memory
 from edge.units import GIB, MIB
 

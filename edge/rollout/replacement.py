@@ -9,7 +9,7 @@ import msgspec
 from edge import secret_files, virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
 from edge.model.value import KEEPS_CONTAINER
-from edge.placement.substitution import LabelledDevice, workload_on_device
+from edge.substitution import LabelledDevice, workload_on_device
 
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 _DEFAULTS = Workload(name="", image=PLACEHOLDER_IMAGE)

@@ -11,11 +11,11 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import secret_files, secret_values
+from edge import secret_files, secret_values, substitution
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot
-from edge.placement import substitution, volumes
+from edge.placement import volumes
 from edge.rollout import order
 from edge.runs import dependencies
 from node.containers.replica import Hold, OtherRuns, Replica, Seed

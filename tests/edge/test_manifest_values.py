@@ -9,6 +9,8 @@ from edge.ctl.deploy.fitting import running_values
 from edge.ctl.deploy.loading import manifests
 from edge.ctl.deploy.loading.request import build_request
 from edge.ctl.deploy.previews import plan, value_plan
+from edge.ctl.deploy.revisions import port_conflicts
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output import bundle_fields, scrub
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
@@ -94,6 +96,15 @@ def test_plan_and_devices_replace_only_the_containers_whose_text_changes(values,
         workloads = (on_device(each, node.name, node.site).workload for each in (before, after))
         old, new = (msgspec.json.encode(replacement.container_spec(each)) for each in workloads)
         assert (old != new) == (node.name in changed)
+
+
+@pytest.mark.parametrize(("site", "conflicts"), [("s1", True), ("new", False)])
+def test_blue_green_needs_a_second_port_only_if_a_container_changes(site, conflicts):
+    use = 'env.A = "@{k}"\nports = [80]'
+    before = signed(parsed('k = "1"', use))
+    after = signed(parsed(f'k = "1"\nsite.{site}.k = "2"', use))
+    device = RolloutDevice("n1", "s1", {}, is_running=True, workloads=frozenset({"web"}))
+    assert bool(port_conflicts.find_blue_green_conflict(before, after, [device])) == conflicts
 
 
 def test_only_the_site_without_a_value_waits():

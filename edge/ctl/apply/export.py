@@ -16,7 +16,7 @@ from edge.ctl.build import hub_images
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
-from edge.model import Image, Port, Tmpfs, Workload
+from edge.model import Image, Port, Run, Tmpfs, Workload
 from edge.model.folders import Folder
 from edge.model.replication import Replicate
 from edge.placement import ports, slot_kinds, volumes
@@ -109,12 +109,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         table["health"] |= {k: getattr(workload.health, k) for k in sections.IMAGE_HEALTH_KEYS}
         del table["health"]["command"]
     if workload.run:
-        table["run"].pop("http_private", None)
-        if workload.run.at:  # the default depends on `every`
-            table["run"]["spread"] = workload.run.spread
-        else:
-            table["run"].pop("spread", None)
-        table["run"] |= {} if workload.run.has_timeout else {"timeout": sections.NO_TIMEOUT_TEXT}
+        table["run"] = _run(workload.run)
     published = dict.fromkeys((*workload.ports, *ports.http_trigger_host_ports(workload)))
     if workload.every and not workload.replicas:
         table.pop("replicas", None)
@@ -138,6 +133,12 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     formatted |= mounted_files.manifest_keys(workload)
     table |= {key: value for key, value in formatted.items() if value}
     return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
+
+
+def _run(job: Run) -> dict[str, Any]:
+    omitted = {"http_private"} if job.at else {"http_private", "zone", "spread", "late"}
+    table = {key: value for key, value in msgspec.to_builtins(job).items() if key not in omitted}
+    return table if job.has_timeout else table | {"timeout": sections.NO_TIMEOUT_TEXT}
 
 
 def _replicate(settings: Replicate) -> dict[str, Any]:

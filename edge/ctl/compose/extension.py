@@ -7,7 +7,7 @@ from edge.ctl.compose import readings, secret_rules, stack_files
 from edge.ctl.compose.document.nodes import MAX_COPIED_YAML_NODES, ScalarNode, YamlCursor
 from edge.ctl.compose.service import syntax
 from edge.manifest.line_numbers import KeyPath
-from edge.placement.substitution import NODE_LABEL, SITE_LABEL
+from edge.substitution import NODE_LABEL, SITE_LABEL
 
 KEY = "x-edge"
 CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)

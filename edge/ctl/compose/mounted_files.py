@@ -28,7 +28,7 @@ from edge.envelope import PAYLOAD_MAX
 from edge.manifest.config_files import MAX_FILE_COUNT
 from edge.model import FILE_MAX, FILES_MAX
 from edge.model.folders import FolderEntry
-from edge.placement.substitution import LABEL_PLACEHOLDER_PATTERN
+from edge.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.units import KIB
 
 RESERVED_BYTES_PER_WORKLOAD = 3 * KIB

@@ -32,8 +32,8 @@ from edge.manifest import workloads
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
-from edge.placement.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.secret_files import WORLD_READABLE_PREFIX
+from edge.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.text_utils import join_truncated
 
 COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})

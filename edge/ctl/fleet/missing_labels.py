@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, substitution
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.placement import NodeView, colocation, substitution
+from edge.placement import NodeView, colocation
 from edge.text_utils import join_truncated
 
 LISTED_DEVICES_MAX = 10

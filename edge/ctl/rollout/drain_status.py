@@ -9,20 +9,12 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import control_labels, placement
+from edge import control_labels, placement, substitution
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
-from edge.placement import (
-    Held,
-    NodeView,
-    colocation,
-    replica_counts,
-    slot_kinds,
-    substitution,
-    volumes,
-)
+from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
 from edge.services import log_policy
 from edge.text_utils import join_truncated, pluralise
 

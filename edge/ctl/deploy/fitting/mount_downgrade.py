@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
+from edge import substitution
 from edge.ctl.compose.service import syntax
 from edge.errors import ConfigError
 from edge.manifest.config_files import MAX_FILE_COUNT
 from edge.model import FILE_MAX, FILES_MAX, Volume, Workload
 from edge.model.folders import FolderEntry, Mount
-from edge.placement import substitution
 
 
 def without_mounts(workload: Workload) -> tuple[Workload, str]:

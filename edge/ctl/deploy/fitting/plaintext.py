@@ -12,14 +12,14 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement, secret_files, secret_values
+from edge import placement, secret_files, secret_values, substitution
 from edge.documents import Deployment
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
 from edge.model.folders import FolderEntry, Mount
 from edge.names import Slot, workload_of
-from edge.placement import Held, NodeView, substitution
+from edge.placement import Held, NodeView
 from edge.text_utils import join_truncated
 
 

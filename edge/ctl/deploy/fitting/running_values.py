@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from edge import placement
+from edge import placement, substitution
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.errors import ConfigError
 from edge.names import NodeName, Slot, workload_of
-from edge.placement import NodeView, slot_kinds, substitution
+from edge.placement import NodeView, slot_kinds
 from edge.text_utils import join_truncated
 
 

@@ -18,6 +18,7 @@ from edge.ctl.secrets import handover
 from edge.documents import Control, Deployment, codec
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, TrustError
+from edge.manifest.values import size_advice
 from edge.rollout import strategies
 from edge.trust import authority, grants, release_rules
 
@@ -40,12 +41,15 @@ def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
         temporary=request.is_temporary,
         set=request.set or (before.set if before else ""),
     )
-    if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
-        problem = f"cannot sign {request.name}: it has {size} bytes with its files"
-        raise ConfigError(
-            f"{problem} (limit: {PAYLOAD_MAX}); move large config files into the image"
-        )
+    _check_size(deployment)  # before any prompt
     return deployment
+
+
+def _check_size(deployment: Deployment) -> None:
+    if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
+        problem = f"cannot sign {deployment.name}: it has {size} bytes with its files"
+        advice = size_advice(deployment.workloads) or "move large config files into the image"
+        raise ConfigError(f"{problem} (limit: {PAYLOAD_MAX}); {advice}")
 
 
 def revision_to_deploy(
@@ -79,7 +83,8 @@ def revision_to_deploy(
         if not failure or (failure == "partial" and not request.can_retry):
             return before, bool(failure)
     permissions.check_scope(fleet, deployment)
-    _check_conflicts(fleet, request, before, deployment)
+    _check_size(deployment)  # the waves have added names
+    _check_conflicts(fleet, request, before, deployment, devices)
     return deployment, False
 
 
@@ -97,7 +102,11 @@ def _needs_new_revision(fleet: Fleet, before: Deployment, deployment: Deployment
 
 
 def _check_conflicts(
-    fleet: Fleet, request: DeployRequest, before: Deployment | None, deployment: Deployment
+    fleet: Fleet,
+    request: DeployRequest,
+    before: Deployment | None,
+    deployment: Deployment,
+    devices: Sequence[RolloutDevice],
 ) -> None:
     """Raise for a service address conflict, or a blue-green host port conflict."""
     port_conflicts.check_address_conflicts(fleet.snapshot.deployments(), deployment)
@@ -116,7 +125,7 @@ def _check_conflicts(
             )
             if old is None:
                 raise
-    conflict = port_conflicts.find_blue_green_conflict(old, deployment) if old else None
+    conflict = port_conflicts.find_blue_green_conflict(old, deployment, devices) if old else None
     if conflict is not None:
         raise request.port_conflict_error(conflict)
 

@@ -2,9 +2,10 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
+from edge import substitution
 from edge.ctl.output import toml
 from edge.documents import Deployment
-from edge.placement import NodeView, substitution
+from edge.placement import NodeView
 from edge.text_utils import join_truncated, names_by_reason
 
 

@@ -4,10 +4,11 @@ A workload that the new revision does not change keeps one container for both re
 so it causes no conflict. A start-first workload takes over its own ports at the promotion.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Port, Workload
@@ -26,12 +27,14 @@ class BlueGreenConflict(NamedTuple):
     """The error message, with advice."""
 
 
-def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenConflict | None:
+def find_blue_green_conflict(
+    old: Deployment, new: Deployment, devices: Collection[RolloutDevice] = ()
+) -> BlueGreenConflict | None:
     """Return the first host port that both revisions publish, if any."""
     before = old.workloads_by_name
     for workload in new.workloads:
         previous = before.get(workload.name)
-        if previous is not None and replacement.can_keep_container(previous, workload):
+        if previous is not None and _keeps_containers(previous, workload, devices):
             continue
         # The old revision's order counts too, so that the update that added it can be undone.
         takes_over = previous is not None and "start-first" in {workload.order, previous.order}
@@ -42,6 +45,14 @@ def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenConfl
                 problem += f'; to switch the port at promotion, give {holder} order = "start-first"'
             return BlueGreenConflict(workload.name, problem)
     return None
+
+
+def _keeps_containers(old: Workload, new: Workload, devices: Collection[RolloutDevice]) -> bool:
+    """Return whether an update keeps the container on each device that runs the workload."""
+    hosts = [each for each in devices if each.is_running and new.name in each.workloads]
+    if not (hosts and (old.values or new.values)):
+        return replacement.can_keep_container(old, new)
+    return all(replacement.can_keep_container(old, new, each) for each in hosts)
 
 
 class SitePortConflict(NamedTuple):

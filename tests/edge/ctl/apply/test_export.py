@@ -4,9 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge import manifest
+from edge import manifest, substitution
 from edge.ctl.apply import export
-from edge.placement import substitution
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.strategies import STRATEGIES
 from tests.edge.test_manifest import FIELDS, HOSTS, subset, text_of

@@ -2,9 +2,9 @@
 
 import pytest
 
+from edge import substitution
 from edge.ctl.deploy.fitting import downgrade
 from edge.documents import schemas
-from edge.placement import substitution
 from tests.support import builders
 from tests.support.compose_files import conversion_notices, converted, parse, service
 
