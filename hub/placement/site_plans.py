@@ -129,7 +129,8 @@ def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> Failove
         network = SiteNetwork(numbers=numbers, gateways=site_gateways.get(site, ()))
         slots, unsupported = _supported_slots(movable.get(site, []), members)
         new_plan, problem = _fit_plan(inputs, site, members, slots, network)
-        problem = "; ".join(filter(None, (problem, unsupported)))
+        new_plan, unlisted = _with_supported_secrets(new_plan, members)
+        problem = "; ".join(filter(None, (problem, unsupported, unlisted)))
         last = inputs.last.get(site)
         if last and last.term not in inputs.stale_terms and _is_unchanged(last, new_plan):
             continue
@@ -259,6 +260,21 @@ def _supported_slots(
     old = [each.name for each in members if each.schema < needed]
     omitted = join_truncated(each.slot.slot for each in movable if each not in supported)
     return supported, f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}"
+
+
+def _with_supported_secrets(plan: Plan, members: Iterable[DeviceStatus]) -> tuple[Plan, str]:
+    """Return a plan without per-site secrets if a device cannot read their names, and a warning.
+
+    Their replicas stay in the plan, because a ``strict`` one would otherwise lose its lease.
+    """
+    old = [each.name for each in members if each.schema < secret_values.SCHEMA]
+    names = {name for each in plan.members for name in each.sealed if old and "~" in name}
+    if not names:
+        return plan, ""
+    listed = (replace(e, sealed=tuple(sorted(set(e.sealed) - names))) for e in plan.members)
+    problem = f"replicas with secret {join_truncated(sorted(names))} cannot fail over"
+    advice = f"upgrade edge-node on {join_truncated(old)}"
+    return replace(plan, members=tuple(listed)), f"{problem}: {advice}"
 
 
 def _fit_plan(

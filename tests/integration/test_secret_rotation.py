@@ -82,6 +82,24 @@ def counting_replicas_down(lab: Lab) -> Iterator[list[int]]:
         thread.join()
 
 
+def test_containers_get_the_values_of_their_site_and_device(fleet):
+    workload = WORKLOAD.format(name="till", port=8083).replace("echo $PW", "echo $PW $(cat /k/key)")
+    workload = workload.replace('pw = "$PW"', 'pw = "$PW", key = "/k/key"')
+    per = '[secret]\npw = { per = "node" }\nkey = { per = "site" }'
+    manifest = f'name = "shop"\n{workload}\n{per}\n[rollout]\nhealthy_for = "1s"'
+    fleet.edgectl("secret", "generate", "shop/pw", "--node", "*")
+    fleet.edgectl("secret", "generate", "shop/key", "--site", "*")
+    fleet.edgectl("deploy", fleet.manifest("shop", manifest), "--yes")
+    first, second = (fleet.fetch(node, port=8083).split() for node in ("n1", "n2"))
+    assert first[0] != second[0]
+    assert first[1] == second[1]
+    words = ("secret", "set", "shop/pw", "--node", "n1", "--from-file", "-", "--wait")
+    fleet.edgectl(*words, given="new")
+    assert fleet.fetch("n1", port=8083).split() == ["new", first[1]]
+    assert fleet.fetch("n2", port=8083).split() == second
+    fleet.edgectl("delete", "shop")
+
+
 def test_replicas_restart_one_at_a_time(fleet):
     with counting_replicas_down(fleet) as down:
         set_secret(fleet, "skipped")

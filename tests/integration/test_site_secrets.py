@@ -128,6 +128,13 @@ def test_per_is_added_only_once_each_site_has_a_value(shop):
     assert received(shop, "n1", "kiosk/pin~lab") == b"1"
 
 
+def test_update_is_refused_if_a_running_replica_would_lack_its_value(shop):
+    path = shop.site.folder / "kiosk.toml"
+    path.write_text(path.read_text().replace("pin =", "tan ="))
+    shop.ec("secret", "generate", "kiosk/tan", "--site", "shop-*")
+    assert "kiosk/tan --site lab" in shop.ec("deploy", str(path), "--yes", code=1).stderr
+
+
 def test_closed_site_loses_its_value_and_none_is_generated_over_it(shop):
     before = stored(shop)
     assert "shop/pw~shop-2" in shop.ec("node", "revoke", "b1", "--yes").stderr

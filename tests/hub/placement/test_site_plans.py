@@ -399,6 +399,24 @@ def test_per_site_slots_are_planned_once_all_devices_support_them() -> None:
     assert update.problems == (("home", problem),)
 
 
+def test_plan_lists_the_secret_of_its_site_unless_a_device_could_not_read_that() -> None:
+    web = builders.workload(failover="strict", secrets={"pw": "$PW"}, secrets_per={"pw": "site"})
+    for schema, listed in ((12, ("web/pw~home",)), (11, ())):
+        reports = {NodeName(e.name): received_report(e, schemas=(str(schema),)) for e in DEVICES}
+        inputs = plan_input(
+            ON_N1,
+            statuses={name: replace(FLEET[name], latest=each) for name, each in reports.items()},
+            deployments={"web": builders.deployment(workloads=(web,))},
+            sealed={N1.id: frozenset({"web/pw", "web/pw~home", "web/pw~far"})},
+        )
+        update = site_plans.build_failover_plans(inputs)
+        plan = only(update)
+        assert plan.slots
+        assert plan.members[0].sealed == listed
+        assert schemas.required_schema(plan)[0] <= schema
+        assert bool(update.problems) == (not listed)
+
+
 DEVICE_IDS = st.sets(st.sampled_from([f"d-{number:024x}" for number in range(12)]))
 
 

@@ -16,6 +16,7 @@ from edge.ctl.secrets import (
     targets,
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.eligibility import SecretEligibility
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 
@@ -47,6 +48,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     else:
         changes = distributor.seal_for_deployment(deployment)
     changes.notes += _check_changed_per(fleet, deployment, changes.missing)
+    _require_values_for_running(holders, deployment, set(changes.missing))
     for login in logins:
         changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
@@ -73,6 +75,33 @@ def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str])
             f"`per` changes, so replicas get other values of {full}; {OLD_PASSWORD_NOTE}"
         )
     return warnings
+
+
+def _require_values_for_running(
+    holders: SecretEligibility, deployment: Deployment, missing: set[str]
+) -> None:
+    """Raise if a running replica would newly need a value that its site or device lacks.
+
+    That replica would stop, or else pause the rollout at all other sites.
+    """
+    before = holders.fleet.snapshot.newest_revision(deployment.name)
+    if before is None or not missing:
+        return
+    lacking: set[str] = set()
+    old_workloads = before.workloads_by_name
+    new_workloads = deployment.workloads_by_name
+    for row in holders.rows.replicas:
+        device = holders.members.get(row.node)
+        old = old_workloads.get(row.workload)
+        new = new_workloads.get(row.workload)
+        if row.deployment != deployment.name or not (device and old and new):
+            continue
+        for name, per in new.secrets_per.items() - old.secrets_per.items():
+            full = f"{deployment.name}/{name}"
+            lacking |= missing & {secret_values.value_on_device(full, per, device.site, row.node)}
+    if commands := targets.describe_missing(lacking):
+        steps = (f"secret {title} was never set: run `{e}`" for title, e in commands.items())
+        raise ConfigError(f"cannot update the replicas of {deployment.name}: {'; '.join(steps)}")
 
 
 def changed_secrets(fleet: Fleet, request: DeployRequest) -> tuple[str, ...] | None:
