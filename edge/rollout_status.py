@@ -55,7 +55,7 @@ def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
     if status.wave >= status.waves or is_paused_by_operator(status):
         return False
     pending = [each for each in status.units if each.wave <= status.wave and not each.proved]
-    faulty = {each.site for each in pending if each.bad or not each.online}
+    faulty = {each.site for each in pending if each.bad or each.missing_need or not each.online}
     return bool(pending) and all(each.site in faulty for each in pending)
 
 

@@ -120,6 +120,9 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     proved: Annotated[bool, doc("whether the new revision stayed healthy long enough")] = False
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
+    missing_need: Annotated[
+        str, doc("a workload that it waits for, which is offline or unschedulable at its site")
+    ] = ""
     reason: str = ""
     log: Annotated[SealedTextRow | None, doc("a failed replica's last log lines, encrypted")] = None
 

@@ -165,7 +165,7 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
 
     It stays in progress if it has a revision to roll back to, or if no replica is online.
     """
-    online = [unit for unit in replicas if unit.online]
+    online = [unit for unit in replicas if unit.online and not unit.missing_need]
     bad = next((unit for unit in online if unit.bad), None)
     phase: Phase = "rolling"
     if online and not newest.fallback:
@@ -194,6 +194,7 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
         proved=unit.proved,
         bad=unit.bad,
         online=unit.online,
+        missing_need=unit.missing_need,
         reason=unit.reason,
         log=sealed_log_row(unit.log),
     )

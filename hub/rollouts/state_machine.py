@@ -277,7 +277,8 @@ def _wait_reason(inputs: RolloutInput) -> str:
     if progress.is_promotable(inputs):
         both = f"revision {scope.version} runs beside revision {scope.fallback}"
         return f"{both}; offline: {names}" if offline else both
-    return f"waiting for {names}: offline" if offline else ""
+    cause = "offline or unschedulable" if any(e.missing_need for e in offline) else "offline"
+    return f"waiting for {names}: {cause}" if offline else ""
 
 
 def _new_slots(inputs: RolloutInput, budget: UpdateSelection) -> tuple[str, ...]:

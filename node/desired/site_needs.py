@@ -7,6 +7,8 @@
   if one device stays dead.
 - After a boot, a service also waits a limited time for the services that it needs. A job waits for
   them without a limit, because its run would fail.
+- Under an offline bundle, a healthy service rolls back after its dependants have left the failed
+  revision. Otherwise the hub sets that order.
 
 `node.failover.readiness` collects the input. It affects only when a replica starts, not what runs.
 """
@@ -36,6 +38,8 @@ class NeedState(Struct, frozen=True, kw_only=True):
     """Whether this device has just booted, and still gives the dependency time to start."""
     is_skipped: bool = False
     """Whether the dependency is optional, and no device that is up has a replica of it."""
+    used_in: int = 0
+    """The newest revision of a dependant, if a rollback is to wait for it."""
 
 
 class SiteReadiness(Struct, frozen=True):
@@ -66,6 +70,12 @@ class SiteReadiness(Struct, frozen=True):
 
         never_ready = "" if has_run else self.awaited_by_first_start(deployment, workload)
         return never_ready or self._first_unmet(deployment, workload, is_met)
+
+    def is_in_use(self, deployment: Deployment, name: str) -> bool:
+        """Return whether a workload's rollback from this revision waits for its dependants."""
+        prefix = f"{deployment.name}/{name}:"
+        states = (state for key, state in self.needs.items() if key.startswith(prefix))
+        return any(each.used_in == deployment.version for each in states)
 
     def with_finished_jobs(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
         """Mark the run-once jobs that have succeeded at the site, so that no move repeats them."""

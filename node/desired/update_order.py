@@ -4,8 +4,9 @@ Meanwhile it stays an ordinary replica of the old revision: it gets traffic and 
 restarts after a crash or a power cut. If a dependency never becomes ready, there is nothing to roll
 back.
 
-Rollbacks never wait. Run-once jobs have nothing to keep running, so they take the new revision at
-once and wait in `node.reconcile.start_order`, as new replicas do.
+Rollbacks never wait for a dependency. Run-once jobs have nothing to keep running, so they take the
+new revision at once and wait in `node.reconcile.start_order`, as new replicas do.
+`node.desired.site_needs` has the rules for dependencies on other devices.
 """
 
 from collections.abc import Mapping
@@ -24,6 +25,8 @@ from node.rollout.revision_rules import DeploymentsByRevision
 if TYPE_CHECKING:
     from node.desired.site_needs import SiteReadiness
 
+ROLLBACK_HOLD = Hold("needs", "blocks update", "waiting for its dependants to roll back")
+
 
 def dependency_hold(
     before: ReplicaPlace,
@@ -39,8 +42,13 @@ def dependency_hold(
     place = places[before.slot]
     old = revisions.get((before.deployment, before.version))
     new = revisions.get((place.deployment, place.version))
-    if before.version >= place.version or old is None or new is None:
+    if before.version == place.version or old is None or new is None:
         return None
+    if before.version > place.version:
+        is_healthy = observed.healthy_revision(before.slot) == before.version
+        return (
+            ROLLBACK_HOLD if is_healthy and site and site.is_in_use(old, place.workload) else None
+        )
     workloads = new.workloads_by_name
     own = workloads.get(place.workload)
     previous = workload_of_replica(before, old)

@@ -46,6 +46,8 @@ class ReadinessEntry(Struct, frozen=True, array_like=True):
     reached: Counter = 0
     is_pending: bool = False
     """Whether one of its replicas does not meet the need."""
+    used_in: Counter = 0
+    """The newest revision of a service on the device that has the need."""
 
 
 class _SiteNeed(Struct, frozen=True):
@@ -76,6 +78,7 @@ class ReadinessExchange:
         self._booted_at = booted_at
         self._reached = agent.device.store.state.load(READINESS_FILE) or {}
         self._missing_since: dict[str, float] = {}
+        self._failed_at: dict[str, float] = {}
         self._ready_since_boot: set[str] = set()
 
     def step(self, view: MeshView, data: DataDecision, now: float) -> SiteReadiness:
@@ -120,7 +123,30 @@ class ReadinessExchange:
             newest=max(ready.values(), default=0),
             reached=self._reached.get(site, {}).get(key, 0),
             is_pending=not all(staying),
+            used_in=self._dependant_revision(need),
         )
+
+    def _dependant_revision(self, need: _SiteNeed) -> int:
+        """Return the newest revision of the running containers that have a need, or 0."""
+        dependants = {
+            (need.deployment.name, each.name)
+            for each in need.deployment.workloads
+            if not each.run and need.dependency in dependencies.direct_dependencies(each)
+        }
+        running = (each for each in self._agent.observed.containers if each.is_running)
+        return max(
+            (e.version for e in running if (e.deployment, e.workload) in dependants), default=0
+        )
+
+    def _may_delay_rollback(self, key: str, need: _SiteNeed, now: float) -> bool:
+        """Return whether a rollback waits for dependants: without a hub, and until its deadline."""
+        rollouts = self._agent.rollouts
+        rollout = need.deployment.rollout
+        if need.is_job or rollout is None or not rollouts.is_ahead:
+            return False
+        if not rollouts.revision_change_conditions().has_revision_failed(need.deployment):
+            self._failed_at.pop(key, None)
+        return now < self._failed_at.setdefault(key, now) + rollout.progress_deadline
 
     def _ready_revision(self, place: ReplicaPlace, need: _SiteNeed, data: DataDecision) -> int:
         """Return the revision in which a local replica meets a need, or 0."""
@@ -166,7 +192,9 @@ class ReadinessExchange:
         if need.is_job:  # unlike a service, a job needs all its replicas
             met = 0 if any(each.is_pending for each in entries) else current
         is_missing = now >= self._missing_since.get(key, now) + DEPENDENCY_WAIT
+        used_in = max(each.used_in for each in entries)
         return NeedState(
+            used_in=used_in if self._may_delay_rollback(key, need, now) else 0,
             is_ready=bool(newest),
             current=current,
             # The limit keeps false gossip from vouching for future revisions.

@@ -90,6 +90,12 @@ def assert_order(world, since: float, names=ORDER, nodes=NORTH) -> None:
         ready_at = first.ended_at if first.attempt else first.began_at
 
 
+def assert_rolled_back_in_order(world) -> None:
+    new_web, new_db = ([e for e in runs(world, name) if e.version == 2] for name in ("web", "db"))
+    assert max(each.ended_at for each in new_web) <= new_db[0].ended_at
+    assert [each.version for each in runs(world, "migrate")] == [1, 2]
+
+
 def device_of(world, name: str) -> SimDevice:
     return world.nodes[runs(world, name)[-1].node]
 
@@ -171,7 +177,7 @@ def test_dead_database_holds_up_only_its_own_site(world, budget) -> None:
     rollout = ROLLOUT | {"waves": ["100%"], "max_unavailable": budget, "progress_deadline": "60s"}
     assert deploy(world, 1) == ExitCode.OK
     world.nodes["n4"].cut_power()
-    deploy(world.run_for(60), 2, "--timeout 200s --allow-unplaced", rollout)
+    assert deploy(world.run_for(60), 2, "--timeout 200s --allow-unplaced", rollout) == ExitCode.OK
     assert serving(world.run_for(70)) == all_at(2)
     assert serving(world, SOUTH) == {"web": [1, 1], "till": [1, 1]}
     assert Kind.ROLLOUT_STALLED not in {each.kind for each in diagnosis.current_problems()}
@@ -200,7 +206,9 @@ def test_half_updated_site_does_not_open_the_next_wave(world) -> None:
     changes = {"web": pinned | {"replicas": 1}, "migrate": {"require": {"role": "db"}}}
     assert deploy(world, 1, **changes) == ExitCode.OK
     device_of(world, "web").cut_power()
-    assert deploy(world.run_for(60), 2, "--timeout 90s", FIRST_SITE_FIRST, **changes) != ExitCode.OK
+    rollout = FIRST_SITE_FIRST | {"progress_deadline": "60s"}
+    assert deploy(world.run_for(60), 2, "--timeout 60s", rollout, **changes) == ExitCode.TIMED_OUT
+    assert serving(world)["db"] == [2]
     assert serving(world, SOUTH) == all_at(1) | {"web": [1]}
 
 
@@ -215,9 +223,7 @@ def test_rollback_reverts_dependants_first(world) -> None:
     assert deploy(world, 1) == ExitCode.OK
     assert deploy(world, 2, till=CRASH) == ExitCode.ROLLOUT_FAILED
     run_until(world, lambda: serving(world) == all_at(1))
-    new_web, new_db = ([e for e in runs(world, name) if e.version == 2] for name in ("web", "db"))
-    assert max(each.ended_at for each in new_web) <= new_db[0].ended_at
-    assert [each.version for each in runs(world, "migrate")] == [1, 2]
+    assert_rolled_back_in_order(world)
 
 
 def test_failed_migration_leaves_web_untouched_and_has_a_restore_point(world) -> None:
@@ -232,12 +238,15 @@ def test_failed_migration_leaves_web_untouched_and_has_a_restore_point(world) ->
     assert copy.point.revision == 2
     assert since < copy.taken_at < migration.began_at
     assert serving(world) == all_at(1)
+    # `deploy` looks for the points of the revision that the original reports.
+    (data,) = device_of(world, "db").daemon.reporter.build_report().data
+    assert (data.marked_revision, data.marked_lag) == (2, 0)
 
 
 def test_takeover_during_a_blocked_update_keeps_the_old_revision(world) -> None:
     changes = {"rollout": {}, "migrate": {"require": {"role": "db"}}}
     assert deploy(world, 1, **changes) == ExitCode.OK
-    assert deploy(world, 2, "--no-wait", **changes) == ExitCode.OK
+    assert deploy(world, 2, "--timeout 1s", **changes) == ExitCode.TIMED_OUT
     run_until(world, lambda: serving(world).get("db") == [2])
     world.nodes["n1"].kill_daemon()
     world.run_for(30).nodes["n2"].cut_power()
@@ -251,12 +260,14 @@ def test_offline_bundle_updates_in_the_same_order(world, tmp_path, till) -> None
     assert deploy(world, 1) == ExitCode.OK
     disconnect(world)
     since = world.kernel.now
-    assert deploy(world, 2, "--no-wait", till=till) == ExitCode.OK
+    assert deploy(world, 2, "--timeout 1s", till=till) == ExitCode.TIMED_OUT
     bundle = world.operator.export_bundle("north", tmp_path)
     for name in reversed(NORTH):
         world.run_for(10).nodes[name].import_bundle(bundle)
     assert serving(world.run_for(150)) == all_at(1 if till else 2)
     assert_order(world, since)
+    if till:
+        assert_rolled_back_in_order(world)
 
 
 @two_sites
@@ -296,7 +307,7 @@ def test_new_device_learns_from_its_neighbours_that_a_dead_need_was_ready(world)
     ],
 )
 def test_condition_decides_whether_a_broken_need_blocks(world, need, db, starts) -> None:
-    deploy(world, 1, "--no-wait --allow-unplaced", db=db, web={"needs": [need]})
+    deploy(world, 1, "--timeout 1s --allow-unplaced", db=db, web={"needs": [need]})
     assert bool(runs(world.run_for(DEPENDENCY_WAIT + 20), "web")) == starts
 
 

@@ -17,7 +17,7 @@ from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.model import WELL, Run, Workload
-from edge.names import workload_of
+from edge.names import site_and_number, workload_of
 from edge.runs import dependencies
 from edge.runs.history import FAILED_OUTCOMES
 from edge.text_utils import join_truncated
@@ -39,9 +39,10 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     failed_runs = {row.slot for row in rows if _has_failed_run(row, triggered.get(row.workload))}
     rows = [replace(e, state="ready", healthy=True) if e.slot in failed_runs else e for e in rows]
     replicas = tuple(_unit(r, status.version, failing, is_job=r.workload in jobs) for r in rows)
+    replicas = _with_missing_needs(replicas, status, workloads)
     warning = f"warning: the last run of {join_truncated(sorted(failed_runs))} failed"
     # The hub explains unscheduled replicas; they are not waited for.
-    is_up = all(each.proved for each in replicas if each.node)
+    is_up = all(each.proved for each in replicas if each.node and not each.missing_need)
     phase = "done" if is_up and is_decided(status, workloads) else "rolling"
     return RolloutView(
         name=status.name,
@@ -52,6 +53,32 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
         waves=1,
         units=replicas,
     )
+
+
+def _with_missing_needs(
+    replicas: Sequence[RolloutReplicaView], status: Status, workloads: Sequence[Workload]
+) -> tuple[RolloutReplicaView, ...]:
+    """Mark the replicas that wait, even indirectly, for a workload that their site cannot run."""
+    known = {each.name: each for each in workloads}
+    placed = {(workload_of(each.slot), each.site) for each in replicas if each.node}
+    unplaced = {(each.workload, site_and_number(each.slot)[0]) for each in status.unplaced}
+    absent = unplaced - placed
+    required = {name: _required_workloads(known, name) for name in known}
+
+    def find_missing(replica: RolloutReplicaView) -> str:
+        needed = required.get(workload_of(replica.slot), ())
+        return min((name for name in needed if (name, replica.site) in absent), default="")
+
+    return tuple(
+        replace(e, missing_need=find_missing(e)) if e.node and not e.proved else e for e in replicas
+    )
+
+
+def _required_workloads(known: Mapping[str, Workload], name: str) -> set[str]:
+    """Return the workloads on other devices without which a workload, or one it needs, waits."""
+    chain = {name, *dependencies.all_dependencies(known, name)} & known.keys()
+    needs = (dependencies.parse_dependency(e) for each in chain for e in known[each].site_needs)
+    return {each.workload for each in needs if each.outcome != "optional"}
 
 
 def awaited_jobs(workloads: Sequence[Workload]) -> set[str]:

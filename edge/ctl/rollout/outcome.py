@@ -12,6 +12,8 @@
 - Superseded: a later revision was signed.
 """
 
+from collections.abc import Iterable
+
 import msgspec
 
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
@@ -122,6 +124,7 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     """
     failed = {each.node for each in failed_replicas(rollout)}
     online = [each for each in rollout.units if each.online and each.node not in failed]
+    online = [each for each in online if not each.missing_need]
     unproved = [each for each in online if each.wanted == rollout.version and not each.proved]
     starting = [
         each
@@ -151,10 +154,18 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
         if failed_replicas(rollout):
             retry = retry_command(rollout.name, rollout.version)
             return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
+        if missing := describe_missing_needs(rollout.units):
+            return f"warning: {subject} is only partly deployed, {healthy}; {missing}"
         return f"{subject} deployed, {healthy}"
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"
     return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
+
+
+def describe_missing_needs(units: Iterable[RolloutReplicaView]) -> str:
+    """Name the dependencies whose absence keeps a site from being updated; "" if there are none."""
+    missing = sorted({f"{e.missing_need} at {e.site}" for e in units if e.missing_need})
+    return f"waiting for {join_truncated(missing)}: offline or unschedulable" if missing else ""
 
 
 def stuck_replicas_problem(rollout: RolloutView) -> str:

@@ -133,7 +133,7 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     if rollout.phase != "rolling" or rollout.wave >= rollout.waves or rollout.stranded:
         return ()
     pending = [e for e in rollout.units if e.wave <= rollout.wave and not (e.proved or e.bad)]
-    if not pending or any(each.online for each in pending):
+    if not pending or any(each.online and not each.missing_need for each in pending):
         return ()
     step = f"`edgectl rollout promote {rollout.name}` continues without them"
     return (f"all devices that could health-check the revision are offline: {step}",)
