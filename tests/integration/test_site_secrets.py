@@ -95,7 +95,7 @@ def test_new_operator_supplies_a_new_site(shop):
 
 
 def test_edgectl_0_3_neither_overwrites_nor_spreads_a_value(shop, tmp_path):
-    export = ["git", "-c", "safe.directory=*", "archive", RELEASE_0_3, "edge"]
+    export = ["git", "-c", "safe.directory=*", "archive", RELEASE_0_3]
     tar = subprocess.check_output(export, cwd=hubs.ROOT)
     subprocess.run(["tar", "-x"], input=tar, cwd=tmp_path, check=True)
 
