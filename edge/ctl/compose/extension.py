@@ -1,22 +1,13 @@
 """Reads the manifest keys under the top-level ``x-edge``, such as ``values`` and ``secret``."""
 
-import re
-from collections.abc import Collection
-
 from edge.ctl.compose import readings, secret_rules, stack_files
 from edge.ctl.compose.document.nodes import MAX_COPIED_YAML_NODES, ScalarNode, YamlCursor
 from edge.ctl.compose.service import syntax
 from edge.manifest.line_numbers import KeyPath
-from edge.substitution import NODE_LABEL, SITE_LABEL
 
 KEY = "x-edge"
 CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
 """The keys that control the conversion. Only the mappings under ``secret`` reach the manifest."""
-PLACEHOLDER_IN_SECRET = (
-    "values are not inserted into secrets; use a secret with `per`, or list the variable under"  # noqa: S105
-    " `public` in the top-level `x-edge`"
-)
-_OPENING = re.compile(r"@\{(?:([^{}\n]*)\})?")
 
 
 def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
@@ -63,22 +54,3 @@ def secret_declarations(top: YamlCursor) -> dict[str, YamlCursor]:
                 raise each.error(f"cannot declare the secret {secret} twice: remove one entry")
             declarations[secret] = each
     return declarations
-
-
-def placeholder_keys(top: YamlCursor) -> frozenset[str]:
-    """Return the keys that ``environment`` may use as placeholders; none without ``values``."""
-    values = top.get(KEY, "values")
-    if values is None:
-        return frozenset()
-    leaves = (each for each in values.walk_descendants(MAX_COPIED_YAML_NODES) if each.is_scalar)
-    return frozenset({SITE_LABEL, NODE_LABEL, *(str(each.path[-1]) for each in leaves)})
-
-
-def to_template(text: str, keys: Collection[str]) -> str:
-    """Escape each ``@{`` in a text, except in the placeholders of these keys."""
-    return _OPENING.sub(lambda mark: mark[0] if mark[1] in keys else f"@{mark[0]}", text)
-
-
-def has_placeholder(text: str, keys: Collection[str]) -> bool:
-    """Return whether a text has the placeholder of one of these keys."""
-    return bool(keys) and any(mark[1] in keys for mark in _OPENING.finditer(text))

@@ -12,7 +12,6 @@ import msgspec
 
 from edge import folders
 from edge.ctl.compose import readings
-from edge.ctl.compose.extension import has_placeholder
 from edge.ctl.compose.models import (
     ComposeProject,
     FolderMount,
@@ -23,6 +22,7 @@ from edge.ctl.compose.models import (
     Translation,
     manifest_fields,
 )
+from edge.ctl.compose.placeholders import has_placeholder
 from edge.ctl.compose.service import local_paths
 from edge.envelope import PAYLOAD_MAX
 from edge.manifest.config_files import MAX_FILE_COUNT

@@ -13,6 +13,7 @@ from edge.ctl.compose import (
     loading,
     mistakes,
     mounted_files,
+    placeholders,
     readings,
     references,
     replication,
@@ -133,14 +134,15 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         deployed_reading=request.options.deployed_reading,
         node=request.options.node,
         extension=extension.read_manifest_keys(top),
-        placeholder_keys=extension.placeholder_keys(top),
+        placeholder_keys=placeholders.placeholder_keys(top),
         split_secrets=extension.secret_declarations(top),
         variables=loaded.variables,
         files=files,
         sources=loaded.sources,
         secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
     )
-    is_stack_file = stack_files.is_stack_file(top, services, project.split_secrets)
+    split = [e for e in project.secrets if syntax.to_manifest_name(e) in project.split_secrets]
+    is_stack_file = stack_files.is_stack_file(top, services, split)
     project = msgspec.structs.replace(project, is_swarm=is_stack_file and not project.is_legacy())
     result = _convert_services(project, loaded)
     differences = (stack.LEGACY_BEHAVIOUR,) if is_stack_file else ()

@@ -13,7 +13,7 @@ from itertools import count
 import msgspec
 from msgspec.structs import replace
 
-from edge.ctl.compose import credentials, extension, mounted_files
+from edge.ctl.compose import credentials, mounted_files, placeholders
 from edge.ctl.compose.document.nodes import MAX_COLLECTION_ENTRIES, YamlCursor
 from edge.ctl.compose.models import (
     ComposeProject,
@@ -332,8 +332,8 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
 def _template_obstacle(
     entry: PlaintextEntry, outcomes: Sequence[Translation], project: ComposeProject
 ) -> str:
-    if not entry.is_file and extension.has_placeholder(entry.text, project.placeholder_keys):
-        return extension.PLACEHOLDER_IN_SECRET
+    if not entry.is_file and placeholders.has_placeholder(entry.text, project.placeholder_keys):
+        return placeholders.PLACEHOLDER_IN_SECRET
     is_single_file = entry.is_file and any(each is entry.field for each in outcomes)
     if is_single_file and LABEL_PLACEHOLDER_PATTERN.search(entry.text) and project.is_legacy():
         return "@{label} is not replaced in a secret; move the credential to another file"

@@ -4,7 +4,6 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 
 from edge.ctl.compose.document.nodes import MapNode, ScalarNode, YamlCursor
-from edge.ctl.compose.service import syntax
 
 SWARM_DEPLOY_KEYS = ("endpoint_mode", "labels", "placement", "rollback_config", "update_config")
 GLOBAL_MODES = ("global", "global-job")
@@ -21,11 +20,7 @@ def is_stack_file(
 
     The ``split_secrets`` have a value for each site or device, and so are external in any file.
     """
-    secrets = (
-        each
-        for each in _definitions(top, "secrets")
-        if syntax.to_manifest_name(str(each.path[-1])) not in split_secrets
-    )
+    secrets = (each for each in _definitions(top, "secrets") if each.path[-1] not in split_secrets)
     return (
         any(map(_is_swarm_service, services.values()))
         or any(text_at(each, "driver") == "overlay" for each in _definitions(top, "networks"))

@@ -9,7 +9,7 @@ from errno import EFBIG, ENOENT, ENOTDIR
 from msgspec.structs import replace
 
 from edge import text_utils
-from edge.ctl.compose import extension, sources
+from edge.ctl.compose import placeholders, sources
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope, TooLargeError
 from edge.ctl.compose.document.nodes import (
@@ -36,13 +36,13 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
     for name, (text, at) in env.items():
         is_public = name in service.project.secret_rules.public
         if passwords.is_secret_env_variable(name, text) and not is_public:
-            if extension.has_placeholder(text, keys):
-                raise at.error(f"{name} looks secret, but {extension.PLACEHOLDER_IN_SECRET}")
+            if placeholders.has_placeholder(text, keys):
+                raise at.error(f"{name} looks secret, but {placeholders.PLACEHOLDER_IN_SECRET}")
             secret = syntax.to_manifest_name(name)
             yield ManifestField(("secrets", secret), f"${name}", at)
             yield SecretSource(name=secret, text=text, at=at)
         else:
-            yield ManifestField(("env", name), extension.to_template(text, keys), at)
+            yield ManifestField(("env", name), placeholders.to_template(text, keys), at)
 
 
 def read_variables(

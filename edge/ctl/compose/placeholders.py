@@ -1,0 +1,32 @@
+"""The ``@{key}`` placeholders of a Compose file with ``values``. Any other ``@{`` is literal."""
+
+import re
+from collections.abc import Collection
+
+from edge.ctl.compose.document.nodes import MAX_COPIED_YAML_NODES, YamlCursor
+from edge.substitution import NODE_LABEL, SITE_LABEL
+
+PLACEHOLDER_IN_SECRET = (
+    "values are not inserted into secrets; use a secret with `per`, or list the variable under"  # noqa: S105
+    " `public` in the top-level `x-edge`"
+)
+_OPENING = re.compile(r"@\{(?:([^{}\n]*)\})?")
+
+
+def placeholder_keys(top: YamlCursor) -> frozenset[str]:
+    """Return the keys that ``environment`` may use as placeholders; none without ``values``."""
+    values = top.get("x-edge", "values")
+    if values is None:
+        return frozenset()
+    leaves = (each for each in values.walk_descendants(MAX_COPIED_YAML_NODES) if each.is_scalar)
+    return frozenset({SITE_LABEL, NODE_LABEL, *(str(each.path[-1]) for each in leaves)})
+
+
+def to_template(text: str, keys: Collection[str]) -> str:
+    """Escape each ``@{`` in a text, except in the placeholders of these keys."""
+    return _OPENING.sub(lambda mark: mark[0] if mark[1] in keys else f"@{mark[0]}", text)
+
+
+def has_placeholder(text: str, keys: Collection[str]) -> bool:
+    """Return whether a text has the placeholder of one of these keys."""
+    return bool(keys) and any(mark[1] in keys for mark in _OPENING.finditer(text))
