@@ -61,7 +61,9 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         deployment=deployment,
         before=before,
         running=planned.running,
-        plan=by_site.add_site_overview(plan, planned),
+        plan=by_site.add_site_overview(
+            plan, impact_input, planned.placement.unplaced, planned.failover.documents
+        ),
         secret_changes=sealed,
         impact_input=impact_input,
         voters=planned.failover.documents,

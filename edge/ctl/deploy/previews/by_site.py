@@ -6,15 +6,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from edge import units
-from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import value_plan
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload, SiteOverview
 from edge.ctl.failover.prediction import Prediction
-from edge.documents import Deployment
+from edge.documents import Deployment, Voters
 from edge.model import Workload
 from edge.names import NodeName, replica_of, site_and_number
 from edge.placement import slot_kinds
+from edge.placement.assignment import Unplaced
 from edge.rollout import waves
 from edge.rollout_status import MAX_SITES_IN_DETAIL
 from edge.runs import dependencies
@@ -23,28 +23,28 @@ from edge.text_utils import join_truncated, names_by_reason, pluralise
 MAX_SIMILAR_LINES = 3
 
 
-def add_site_overview(plan: DeployPlan, planned: PlannedRevision) -> DeployPlan:
+def add_site_overview(
+    plan: DeployPlan, inputs: ImpactInput, unplaced: Sequence[Unplaced], voters: Sequence[Voters]
+) -> DeployPlan:
     """Return the preview with the data that `summarise` and `only_site` need."""
-    site_of = {str(each.name): str(each.site) for each in planned.scheduling.nodes}
-    unplaced = planned.placement.unplaced
+    site_of = {str(each.name): str(each.site) for each in inputs.nodes.values()}
     line_sites = {
         text: site_and_number(each.slot)[0] or site_of.get(each.slot.partition("@")[2], "")
         for text, each in zip(plan.unplaced, unplaced, strict=False)
     }
-    failover = planned.failover
-    line_sites.update(zip(failover.voters, (e.site for e in failover.documents), strict=True))
+    line_sites.update(zip(plan.voters, (e.site for e in voters), strict=True))
     placed = {site_of.get(each.node, "") for each in plan.changes}
     sites = placed.union(line_sites.values()) - {""}
     affected = sites.union(site_of.get(each.before, "") for each in plan.changes) - {""}
     overview = SiteOverview(line_sites=line_sites)
     if len(affected) > MAX_SITES_IN_DETAIL:
-        stack = _describe_workloads(planned.deployment, plan.changes)
+        stack = _describe_workloads(inputs.after, plan.changes)
         changes = "; ".join(_count_changes(plan.changes, site_of)) or "none"
         lines = (
             f"{pluralise(len(sites), 'site')}: {stack}",
             f"replicas: {changes} (`edgectl plan --site NAME` lists them)",
         )
-        overview = replace(overview, lines=lines, waves=_describe_waves(planned.deployment, sites))
+        overview = replace(overview, lines=lines, waves=_describe_waves(inputs.after, sites))
     return replace(plan, overview=overview)
 
 

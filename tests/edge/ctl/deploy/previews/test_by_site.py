@@ -3,12 +3,9 @@
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import by_site, plan_text
 from edge.ctl.deploy.previews.plan import make_deploy_plan
 from edge.ctl.failover import prediction
-from edge.ctl.failover.initial_voters import FailoverPlan
-from edge.ctl.secrets.distribution import SecretChanges
 from tests.support import builders as a
 from tests.support.deploy_plans import impact_input, version, view
 
@@ -28,22 +25,10 @@ def preview(shops):
     )
     placed = placement.assign([SHOP], nodes, {})
     inputs = prediction.FailoverInput(deployment=SHOP, nodes=nodes, places=placed.places)
-    planned = PlannedRevision(
-        deployment=SHOP,
-        before=None,
-        running=None,
-        older=(),
-        has_failed=False,
-        secret_changes=SecretChanges(),
-        placement=placed,
-        current_nodes={},
-        scheduling=inputs,
-        failover=FailoverPlan(documents=(), voters=(), predictions=(), movable_lan_workloads=()),
-        site_conflicts=(),
-    )
+    impact = impact_input(None, SHOP, *nodes)
     plan = make_deploy_plan(None, SHOP, placed, {})
     plan = replace(plan, prospects=prediction.describe_failover(inputs))
-    return by_site.add_site_overview(plan, planned), impact_input(None, SHOP, *nodes)
+    return by_site.add_site_overview(plan, impact, placed.unplaced, ()), impact
 
 
 def test_the_text_does_not_grow_with_the_sites_but_names_those_with_a_problem():
