@@ -8,11 +8,13 @@ Defaults are the hardened settings. Defaults are not encoded, so a field that we
 one is always visible in the signed bytes. A new field needs a `Since` marker.
 """
 
+import hashlib
 from collections.abc import Mapping
+from functools import cached_property
 from types import MappingProxyType
 from typing import Annotated, Literal
 
-from msgspec import Meta
+from msgspec import Meta, json
 
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
@@ -343,12 +345,23 @@ class Run(Value, frozen=True):
 VALUE_OVERRIDES_MAX = 10_000
 
 
-class ValueTable(Value, frozen=True):
+class ValueTable(Value, frozen=True, gc=True, dict=True):
     """The texts of one ``@{key}`` placeholder: a default, and overrides by site or device name."""
 
     default: Text | None = None
     site: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
     node: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+
+    @cached_property
+    def _digest(self) -> bytes:
+        return hashlib.sha256(json.encode(self, order="deterministic")).digest()
+
+    def __eq__(self, other: object) -> bool:
+        """Compare in constant time, because workloads are compared once for each replica."""
+        return isinstance(other, ValueTable) and self._digest == other._digest
+
+    def __hash__(self) -> int:
+        return hash(self._digest)
 
 
 class Workload(Value, frozen=True):

@@ -89,11 +89,19 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
     """Return why a replica cannot run on ``node`` with its ``load``, or None."""
     if ask.beside:
         return _reason_for_all(ask, node, load)
-    is_settled = ask.was == ask.workload
+    is_settled = ask.was == ask.workload or _changes_only_other_values(ask, node)
     for check in _SETTLED if is_settled else _FILTERS:
         if why := check(ask, node, load):
             return why
     return None
+
+
+def _changes_only_other_values(ask: Ask, node: NodeView) -> bool:
+    """Return whether a replica's workload differs only in the values of other devices."""
+    if not (ask.was and ask.was.value_tables):
+        return False
+    old = substitution.workload_on_device(ask.was, node)
+    return old == substitution.workload_on_device(ask.workload, node)
 
 
 def node_unavailable_reason(ask: Ask, node: NodeView) -> str | None:

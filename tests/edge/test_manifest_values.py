@@ -107,6 +107,14 @@ def test_blue_green_needs_a_second_port_only_if_a_container_changes(site, confli
     assert bool(port_conflicts.find_blue_green_conflict(before, after, [device])) == conflicts
 
 
+def test_a_value_of_another_site_evicts_no_replica_that_would_not_be_scheduled_again():
+    use = 'env.A = "@{k}"\nsecrets.unsealed = "/run/secrets/a"'
+    (before,) = signed(parsed('k = "1"', use)).workloads
+    after = signed(parsed('k = "1"\nsite.s2.k = "2"', use))
+    current = {slot: placement.Held(node=node, workload=before) for slot, node in PLACES.items()}
+    assert placement.assign([after], NODES.values(), current).places["shop/web~s1"] == "n1"
+
+
 def test_only_the_site_without_a_value_waits():
     revision = signed(parsed('site.s1.k = "1"'))
     placed = placement.assign([revision], NODES.values(), {})
