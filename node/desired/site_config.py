@@ -30,6 +30,8 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     """Workloads that must run on the same device."""
     follows: tuple[str, ...] = ()
     """For a job: the services whose volume it shares. It must run beside one of them."""
+    is_pinned: bool = False
+    """Whether a rollout is removing it from a group. It keeps its lease, but does not fail over."""
 
     @property
     def workloads(self) -> tuple[Workload, ...]:
@@ -100,6 +102,8 @@ def movable_replicas(
         in_use = (revisions or {}).get((deployment.name, (running or {}).get(slot, 0)))
         if in_use and _keeps_failover_mode(ledger, slot, in_use, deployment):
             deployment = in_use
+        elif in_use and (removed := _removed_strict_member(Slot(slot), in_use, deployment)):
+            result[removed.slot] = removed
         for workload in deployment.workloads:
             if _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
@@ -112,6 +116,17 @@ def movable_replicas(
                     follows=_followed(deployment, workload),
                 )
     return result
+
+
+def _removed_strict_member(slot: Slot, old: Deployment, new: Deployment) -> MovableReplica | None:
+    """Return a ``strict`` group's member that runs in ``old`` until the rollout of ``new`` ends."""
+    modes = (_failover_mode(old, slot), _failover_mode(new, slot))
+    if not old.together or old.version != new.fallback or modes != ("strict", None):
+        return None
+    workload = old.workloads_by_name[workload_of(slot)]
+    return MovableReplica(
+        slot=slot, deployment=old.name, version=old.version, workload=workload, is_pinned=True
+    )
 
 
 def _defining_revision(

@@ -417,7 +417,7 @@ class FailoverStateMachine:
             return False
         if inputs.has_plan and slot not in inputs.planned:
             return False  # not a slot of this site, so the hub assigns it
-        if slot in inputs.held:
+        if slot in inputs.held or inputs.movable[slot].is_pinned:
             self._unclaimed_since.pop(slot, None)
             return False
         peer = inputs.view.peers.get(owner.device)

@@ -22,11 +22,11 @@ REGRESSIONS = (
     ("general", 5000078),
     ("general", 800583),  # after a clock jump back, rejected documents were not requested again
     ("general", 500034),  # a full disk delayed a takeover, which was released too late
-    ("strict", 200142),  # a reconnected hub did not receive the retained messages
-    ("strict", 504),  # a daemon was started while its machine was suspended
-    ("strict", 2001),  # a machine was suspended during a container's start
+    ("strict-single", 200142),  # a reconnected hub did not receive the retained messages
+    ("strict-single", 504),  # a daemon was started while its machine was suspended
+    ("strict-single", 2001),  # a machine was suspended during a container's start
     # The voters changed twice, and a holder had missed the first change.
-    ("strict", 2041416663),
+    ("strict-single", 2041416663),
     ("jobs", 232490711),  # a job was briefly unassigned during its start, and started twice
 )
 """Seeds that once violated an invariant or crashed the simulator."""
@@ -34,8 +34,8 @@ SIMILAR_REGRESSIONS = (
     ("general", 1043),  # a machine lost power while suspended
     ("general", 1537652704),  # one device could not yield, and the other never did
     ("general", 573664806),  # a clock jumped forward and back between two checks
-    ("strict", 107),  # two took a slot in one term, each with one promise
-    ("strict", 110),  # voters remembered a holder that had yielded
+    ("strict-single", 107),  # two took a slot in one term, each with one promise
+    ("strict-single", 110),  # voters remembered a holder that had yielded
 )
 """More such seeds, each similar to one above."""
 KINDS = ("general", "strict", "jobs")

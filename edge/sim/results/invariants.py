@@ -6,6 +6,7 @@
 * At most one copy of an at-most-once (``strict``) replica runs at any instant (no split brain). The
   one exception is a machine that was suspended when its lease expired: from its resume until the
   next lease check, its copy is *fenced* by its lower takeover counter.
+* The members of a ``strict`` group never run on two devices at once, with the same exception.
 * No job run starts more often than its retries allow, and no workflow step starts before its
   dependencies.
 * Some time after the last fault, every replica runs exactly once, and co-located workloads share a
@@ -64,6 +65,34 @@ def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitB
             by_slot.setdefault(run.slot, []).append(run)
     pairs = (pair for _, runs in sorted(by_slot.items()) for pair in combinations(runs, 2))
     return [overlap for one, other in pairs if (overlap := _overlap(one, other, now))]
+
+
+def find_split_groups(
+    history: Iterable[ContainerRun], signed: SignedRevisions, now: float
+) -> list[str]:
+    """Report members of an at-most-once group that ran on different devices at once.
+
+    Only members of every revision count, because a device may not know the others.
+    """
+    groups: dict[tuple[str, str], list[ContainerRun]] = {}
+    for run in history:
+        name = deployment_of(run.slot)
+        revisions = (each for each in signed.values() if each.name == name)
+        if run.is_strict and all(_is_strict_member(run.slot, each) for each in revisions):
+            groups.setdefault((name, colocation.colocation_group_key(run.slot)), []).append(run)
+    return [
+        f"{one.slot} ran on {one.node} while {other.slot} of its at-most-once group"
+        f" ran on {other.node}, from {overlap.at:.3f} s"
+        for runs in groups.values()
+        for one, other in combinations(runs, 2)
+        if one.node != other.node and one.slot != other.slot
+        if (overlap := _overlap(one, other, now))
+    ]
+
+
+def _is_strict_member(slot: str, revision: Deployment) -> bool:
+    strict = (each for each in revision.workloads if each.failover == "strict")
+    return revision.together and any(slot_kinds.workload_has_replica(e, slot) for e in strict)
 
 
 def find_unauthorised_runs(

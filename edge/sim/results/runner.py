@@ -82,6 +82,7 @@ def check_safety(simulation: Simulation) -> list[str]:
     signed = simulation.monitor.signed
     sites = {name: node.spec.site for name, node in simulation.nodes.items()}
     problems = [str(each) for each in invariants.find_split_brain(runs, simulation.kernel.now)]
+    problems += invariants.find_split_groups(runs, signed, simulation.kernel.now)
     problems += invariants.find_unauthorised_runs(runs, signed, sites)
     problems += invariants.find_repeated_jobs(runs, signed)
     problems += invariants.find_jobs_run_out_of_order(runs, signed)

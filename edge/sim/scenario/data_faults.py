@@ -60,7 +60,7 @@ def _possible_edits(manifest: SimManifest, rng: Random) -> list[tuple[str, SimMa
         *[(f"rename {old} to {new}", manifest.with_renamed(old, new))] * 2,
         *resized,
     ]
-    if manifest.workloads[0].failover != "strict":  # `strict` cannot be co-located
+    if manifest.workloads[0].failover != "strict":  # `strict_groups` draws those
         toggled = replace(manifest, together=not manifest.together)
         edits += [("join" if toggled.together else "split", toggled)] * len(mounts)
         for text, edited in resized:

@@ -2,13 +2,14 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 from edge.model import Health, Rejoin, Run, Volume, Workload
 from edge.model.replication import Replicate
 from edge.sim import fleet
 from edge.sim.network import GOOD_LAN, LinkQuality
-from edge.sim.scenario import data_faults, faults
+from edge.sim.scenario import data_faults, faults, strict_groups
 from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.manifests import SimManifest
 from edge.sim.scenario.scenario import Scenario
@@ -16,6 +17,7 @@ from edge.units import HOUR
 
 MIXED_SCENARIO_SECONDS = 200.0
 STRICT_SCENARIO_SECONDS = 360.0
+STRICT_GROUP_SHARE = 0.65
 JOBS_SCENARIO_SECONDS = 300.0
 DATA_SCENARIO_SECONDS = 240.0
 HEALTHY_SCENARIO_SECONDS = HOUR
@@ -89,10 +91,10 @@ def multi_site_scenario(seed: int) -> Scenario:
     )
 
 
-def at_most_once_scenario(seed: int) -> Scenario:
-    """Return a scenario with one at-most-once (``strict``) replica and many faults.
+def at_most_once_scenario(seed: int, group_share: float = STRICT_GROUP_SHARE) -> Scenario:
+    """Return a scenario with one at-most-once (``strict``) replica or group, and many faults.
 
-    The site has 2, 3 or 5 devices.
+    The site has 2, 3 or 5 devices. A group is also edited and drained.
     """
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
@@ -112,7 +114,28 @@ def at_most_once_scenario(seed: int) -> Scenario:
         max_faults=30,
         weights=faults.STRICT_FAULT_WEIGHTS,
     )
+    if _rng(seed, "group").random() < group_share:
+        return _with_strict_group(scenario, strict_groups.random_group(rec, rng), config, rng)
     return replace(scenario, faults=faults.random_faults(config, rng))
+
+
+def _with_strict_group(
+    scenario: Scenario, group: SimManifest, config: RandomFaultConfig, rng: Random
+) -> Scenario:
+    weights = dict(faults.STRICT_FAULT_WEIGHTS)
+    weights["drain"] = 4
+    edits = list(strict_groups.random_edits(config, group, rng))
+    revisions = [group, *(each.manifest for each in edits if each.manifest)]
+    if any(each.run or each.replicate for revision in revisions for each in revision.workloads):
+        del weights["old-disk"]  # it loses the records of runs and of data
+    config = replace(config, weights=weights, max_faults=rng.choice([4, 12, config.max_faults]))
+    drawn = [*faults.random_faults(config, rng), *edits]
+    return replace(
+        scenario,
+        deployments={group.name: group.workloads},
+        together=frozenset({group.name}),
+        faults=tuple(sorted(drawn, key=lambda each: each.at)),
+    )
 
 
 def jobs_scenario(seed: int) -> Scenario:
@@ -228,6 +251,7 @@ GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
     "general": mixed_faults_scenario,
     "sites": multi_site_scenario,
     "strict": at_most_once_scenario,
+    "strict-single": partial(at_most_once_scenario, group_share=0.0),
     "jobs": jobs_scenario,
     "data": data_scenario,
     "quiet": healthy_scenario,
@@ -236,7 +260,7 @@ GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
 
 def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
     """Return a per-site workflow of three jobs; the third runs if the second fails."""
-    failover = rng.choice(["none", "available"])  # `strict` cannot be co-located
+    failover = rng.choice(["none", "available"])
     step = Run(retries=rng.randint(0, 1))
     return (
         fake_workload("collect", failover, every="site", run=trigger),

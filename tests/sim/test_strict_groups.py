@@ -1,0 +1,85 @@
+"""Co-located workloads with ``failover = "strict"``."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.documents import schemas
+from edge.sim import network
+from edge.sim.device.runtime import ContainerRun
+from edge.sim.results import runner
+from edge.sim.simulation import Simulation
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+STRICT = SERVICE | {"failover": "strict"}
+GROUP = {"db": STRICT, "web": STRICT | {"needs": ["db"]}}
+
+
+def running(world: Simulation) -> list[ContainerRun]:
+    return [each for each in world.container_runs if each.is_running]
+
+
+def group_device(world: Simulation, members: int) -> str:
+    assert not runner.check_safety(world)
+    assert len(running(world)) == members
+    (device,) = {each.node for each in running(world)}
+    return device
+
+
+def test_group_moves_with_its_data_in_a_drain_and_a_split(world) -> None:
+    data = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
+    job = {"image": SERVICE["image"], "failover": "strict", "run": {}, "needs": ["db"]}
+    assert deploy(world, GROUP | {"db": STRICT | data, "alter": job}, together=True) == ExitCode.OK
+    assert schemas.required_schema(world.monitor.signed["shop", 1])[0] == 12
+    first = group_device(world.run_for(15), 2)
+    assert run(world, f"node drain {first} --wait --timeout 60s") == ExitCode.OK
+    second = group_device(world.run_for(30), 2)
+    world.network.cut_links(network.links_of_host(second, [*world.nodes, network.BROKER]))
+    assert len({first, second, group_device(world.run_for(30), 2)}) == 3
+    assert sum(each.attempt is not None for each in world.container_runs) == 1
+
+
+def test_new_first_member_does_not_let_both_sides_of_a_split_run(world) -> None:
+    assert deploy(world, GROUP, together=True) == ExitCode.OK
+    owner = group_device(world.run_for(10), 2)
+    world.network.cut_links(network.links_of_host(owner, [*world.nodes, network.BROKER]))
+    deploy(world, GROUP | {"cache": STRICT}, together=True)
+    assert group_device(world.run_for(20), 3) != owner
+
+
+@pytest.mark.parametrize("settings", [{}, {"rollout": ROLLOUT}])
+def test_adding_and_removing_a_member_restarts_no_other(world, settings) -> None:
+    assert deploy(world, GROUP, together=True) == ExitCode.OK
+    before = running(world)
+    cache = STRICT | {"needs": ["web"], "image": "registry.example/app:2"}
+    for workloads in (GROUP | {"cache": cache}, GROUP):
+        assert deploy(world, workloads, together=True, **settings) == ExitCode.OK
+    assert running(world.run_for(15)) == before
+
+
+def test_removed_member_keeps_its_lease_in_a_paused_rollout(world) -> None:
+    assert deploy(world, GROUP | {"cache": STRICT}, together=True) == ExitCode.OK
+    before = running(world)
+    rollout = ROLLOUT | {"on_failure": "pause"}
+    assert deploy(world, GROUP | {"worker": STRICT | CRASH}, together=True, rollout=rollout)
+    world.run_for(20)
+    assert all(each.is_running for each in before)
+
+
+def test_denial_of_any_member_raises_the_term(world) -> None:
+    assert deploy(world, GROUP, together=True) == ExitCode.OK
+    for node in world.nodes.values():
+        node.daemon.site.failover_loop.failover.voter.terms["shop/worker.1"] = (7, "former")
+    deploy(world, GROUP | {"worker": STRICT}, together=True)
+    group_device(world.run_for(15), 3)
+    assert {each.term for each in running(world)} == {8}
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_group_with_a_new_member_moves_to_another_site_as_a_whole(world) -> None:
+    assert deploy(world, GROUP, together=True, sites=["a"]) == ExitCode.OK
+    before = running(world)
+    assert deploy(world, GROUP | {"cache": STRICT}, together=True, sites=["b"]) == ExitCode.OK
+    assert group_device(world, 3) == "n3"
+    assert max(e.ended_at for e in before) < min(e.began_at for e in running(world))
