@@ -70,7 +70,7 @@ def test_removed_member_keeps_its_lease_in_a_paused_rollout(world) -> None:
 def test_denial_of_any_member_raises_the_term(world) -> None:
     assert deploy(world, GROUP, together=True) == ExitCode.OK
     for node in world.nodes.values():
-        node.daemon.site.failover_loop.failover.voter.terms["shop/worker.1"] = (7, "former")
+        node.daemon.site.failover.voter.terms["shop/worker.1"] = (7, "former")
     deploy(world, GROUP | {"worker": STRICT}, together=True)
     group_device(world.run_for(15), 3)
     assert {each.term for each in running(world)} == {8}
