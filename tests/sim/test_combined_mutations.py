@@ -67,6 +67,6 @@ def test_campaign_finds_a_past_fault(mutate: Mutation, first: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         mutate(patch)
         seeds = range(first, first + SEARCHED_SEEDS)
-        seed = next((each for each in seeds if scenario.play(each).problems), None)
+        seed = next((each for each in seeds if scenario.play(each, site_share=0).problems), None)
     assert seed is not None
-    assert not scenario.play(seed).problems
+    assert not scenario.play(seed, site_share=0).problems

@@ -3,13 +3,14 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import product
 
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
-from tests.sim.combined.facts import Facts, is_bad, signed_at
+from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, signed_at
 
 
 class Cause(StrEnum):
@@ -18,6 +19,7 @@ class Cause(StrEnum):
     BAD_REVISION = "the program fails"
     NO_DEVICE = "no device qualifies"
     NO_SECRET = "the secret's value is not sealed for a suitable device"
+    NO_VALUE = "no suitable device has a value for a placeholder"
     DATA_ELSEWHERE = "the data cannot reach a suitable device"
     NO_DATA = "after a change of device, only an operator may create a replicated volume"
     JOB_INTERRUPTED = "the job's attempts were interrupted"
@@ -53,7 +55,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     gaps = list(_revision_gaps(facts, newest))
     if not gaps or fallback is None:
         return gaps
-    causes = frozenset[Cause]().union(*(each.causes for each in gaps))
+    causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     if not causes and not _was_interrupted(facts, signed_at(newest)):
         return gaps
     halted = Gap(newest.name, f"is not rolled out: {gaps[0]}", causes | {Cause.ROLLOUT_HALTED})
@@ -65,6 +67,11 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     common -= set(_blue_green_pairs(facts, newest, fallback))
     down = (each for each in gaps if each.subject in common)
     return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
+
+
+def _is_spare(gap: Gap) -> bool:
+    """Return whether a site only lacks room for a further replica, which must hold up nothing."""
+    return "." in gap.subject.partition("~")[2] and gap.causes == {Cause.NO_DEVICE}
 
 
 def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) -> Iterator[str]:
@@ -127,7 +134,7 @@ def _service_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> 
     checks = {
         f"has revision {run.version}": facts.has_content(run, workload),
         "is not healthy": facts.was_ready(run),
-        "has an old secret": facts.has_secret(run),
+        "has an old secret": facts.has_current_secrets(run),
         "breaks its constraints": run.node in facts.allowed_devices(run.slot, workload),
         "was not drained": facts.devices[run.node].scheduling != "drained",
     }
@@ -147,7 +154,26 @@ def _find_causes(
             yield Cause.BAD_REVISION
         elif _has_no_attempts_left(facts, revision, needed):
             yield Cause.JOB_INTERRUPTED
+        for name in needed.site_needs:
+            yield from _site_need_causes(
+                facts, revision, name, facts.allowed_devices(slot, workload)
+            )
     yield from _placement_causes(facts, revision, slot, workload)
+
+
+def _site_need_causes(
+    facts: Facts, revision: Deployment, name: str, devices: set[str]
+) -> Iterator[Cause]:
+    """Yield why a dependency cannot run at these devices' sites. Any other wait is a deadlock."""
+    needed = revision.workloads_by_name[name]
+    check = _job_gap if needed.run else _service_gap
+    for site in {facts.devices[each].site for each in devices}:
+        first = f"{revision.name}/{name}~{site}"
+        slots = [slot for slot, _ in facts.slots(revision) if slot.partition(".")[0] == first]
+        runs = facts.runs(revision.name)
+        if all(check(facts, needed, [e for e in runs if e.slot == slot]) for slot in slots):
+            for slot in slots:
+                yield from _placement_causes(facts, revision, slot, needed)
 
 
 def _placement_causes(
@@ -160,19 +186,42 @@ def _placement_causes(
         candidates -= _devices_with_busy_port(facts, revision, slot)
     if not candidates:
         yield Cause.NO_DEVICE
+    pairs = product(candidates, group)
+    unset = {name for name, each in pairs if PLACEHOLDER in facts.environment(each, name).values()}
+    candidates -= unset
+    if unset and not candidates:
+        yield Cause.NO_VALUE
     if any(each.secrets for each in group):
-        copies = facts.secrets[revision.name]
-        candidates &= copies.keys()
-        outdated = {name for name, each in copies.items() if each.version < copies[""].version}
+        lacking, outdated = _devices_without_secrets(facts, revision, group)
+        candidates -= lacking
         if not candidates or any(e.slot == slot and e.node in outdated for e in facts.running()):
             yield Cause.NO_SECRET
     holders = set[str]().union(*(facts.data_holders(revision.name, each) for each in group))
+    if "~" in slot and all("~" in e.slot for e in facts.runs(revision.name) if e.volumes):
+        site = slot.partition("~")[2].partition(".")[0]
+        holders = {each for each in holders if facts.devices[each].site == site}
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))
     if has_moved and not holders and any(each.replicate for each in group):
         yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def _devices_without_secrets(
+    facts: Facts, revision: Deployment, group: list[Workload]
+) -> tuple[set[str], set[str]]:
+    """Return the devices that lack a secret of these workloads, and those with an old value."""
+    lacking = set()
+    outdated = set()
+    for device, workload in product(facts.devices, group):
+        for name in facts.secret_names(revision.name, workload, device):
+            copies = facts.secrets[name]
+            if device not in copies:
+                lacking.add(device)
+            elif copies[device].version < copies[""].version:
+                outdated.add(device)
+    return lacking, outdated
 
 
 def _data_causes(
@@ -196,7 +245,7 @@ def _data_causes(
 def _with_dependencies(revision: Deployment, workload: Workload) -> Iterator[Workload]:
     yield workload
     for each in revision.workloads:
-        if each.name in workload.needs:
+        if each.name in {*workload.needs, *workload.site_needs}:
             yield from _with_dependencies(revision, each)
 
 

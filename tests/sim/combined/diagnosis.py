@@ -9,6 +9,7 @@ from edge.health.problems import Kind, Problem
 from edge.names import deployment_of
 from tests.sim.combined.convergence import Cause, Gap
 
+PLACEMENT_CAUSES = {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.NO_VALUE, Cause.DATA_ELSEWHERE}
 KINDS_BY_CAUSE = {
     Cause.BAD_REVISION: {
         Kind.REPLICA_FAILING,
@@ -18,6 +19,7 @@ KINDS_BY_CAUSE = {
     },
     Cause.NO_DEVICE: {Kind.REPLICA_UNSCHEDULABLE, Kind.NO_MATCHING_DEVICE},
     Cause.NO_SECRET: {Kind.SECRET_MISSING, Kind.SECRET_UNDELIVERED},
+    Cause.NO_VALUE: {Kind.REPLICA_UNSCHEDULABLE},
     Cause.DATA_ELSEWHERE: {Kind.REPLICA_UNSCHEDULABLE, Kind.MOVE_FAILED, Kind.VOLUME_LEFT_BEHIND},
     Cause.JOB_INTERRUPTED: {Kind.JOB_FAILED},
     Cause.MOVE_INTERRUPTED: {Kind.MOVE_FAILED},
@@ -48,7 +50,7 @@ def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterat
 
 def _names_cause(problem: Problem, cause: Cause) -> bool:
     if problem.kind is Kind.DRAIN_UNFINISHED:
-        is_placement = cause in {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.DATA_ELSEWHERE}
+        is_placement = cause in PLACEMENT_CAUSES
         return is_placement and all(row.reason for row in problem.replicas)
     if any(each.kind == conditions.RECOVERY for each in problem.causes):
         return cause in {Cause.NO_DATA, Cause.DATA_ELSEWHERE}

@@ -28,6 +28,9 @@ def check_deployed(facts: Facts, revision: Deployment, began_at: float) -> Itera
             is_met = any(map(facts.was_ready, recent))
         if is_met or ("@" in slot and not allowed <= facts.schedulable_devices() - disturbed):
             continue
+        if workload.site_needs:  # it counts as offline while a dependency is
+            sites = {facts.devices[each].site for each in allowed}
+            allowed = {name for name, each in facts.devices.items() if each.site in sites}
         if facts.fallback(revision) and allowed & disturbed:
             continue  # a staged rollout does not wait for offline devices
         yield f"{slot} has not been healthy in revision {revision.version}"
@@ -42,8 +45,9 @@ def check_removed(facts: Facts, name: str, kept: set[str], began_at: float) -> I
 
 def check_rotated(facts: Facts, name: str, index: int, began_at: float) -> Iterator[str]:
     for run in _settled_runs(facts, began_at):
-        is_service = deployment_of(run.slot) == name and run.attempt is None
-        if is_service and not run.was_stopped and not facts.has_secret(run, index):
+        used = facts.secret_names(deployment_of(run.slot), facts.workload(run), run.node)
+        is_user = name in used and run.attempt is None
+        if is_user and not run.was_stopped and not facts.has_secret_value(run, name, index):
             yield f"{run.slot} has an old secret on {run.node}"
 
 

@@ -5,8 +5,11 @@ It reads neither the scheduler's decisions nor the devices' reports.
 
 from collections import defaultdict
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 
-from edge import control_labels
+from msgspec.structs import replace
+
+from edge import control_labels, documents, envelope, sealing
 from edge.documents import Control, Deployment, Document, Node, Secret, Tombstone
 from edge.model import Workload
 from edge.names import deployment_of, parts_of
@@ -15,6 +18,8 @@ from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
 from edge.sim.simulation import Simulation
 
+VALUE = "freezer"
+PLACEHOLDER = f"@{{{VALUE}}}"
 SAMPLE_INTERVAL = 0.2
 """Seconds between two looks at the devices; no fault is shorter."""
 RECOVERY_SECONDS = 10.0
@@ -32,9 +37,9 @@ class Facts:
         """The rollout commands for each revision."""
         self.devices = {each.name: each for each in simulation.hub.state.ledger.nodes.values()}
         self.secrets: dict[str, dict[str, Secret]] = defaultdict(dict)
-        """Deployment → device name or "" for the operator → its copy of the secret."""
+        """`value_name` → device name or "" for the operator → its copy of the secret."""
         self.secret_values: dict[str, list[bytes]] = defaultdict(list)
-        """The values that each deployment's secret has had, oldest first."""
+        """The values that each `value_name` has had, oldest first."""
         self.disturbed_at = dict.fromkeys(simulation.nodes, -RECOVERY_SECONDS)
         """When each device was last down, out of reach or hit by another fault."""
         self._has_left_data = False
@@ -59,7 +64,9 @@ class Facts:
                 self._has_left_data |= control_labels.drain_leaves_data(document.labels)
             case Secret():
                 device = self.simulation.environment.names.get(document.recipient, "")
-                self.secrets[deployment_of(document.name)][device] = document
+                self.secrets[document.name][device] = document
+                if device and not self.secret_values[document.name]:  # `edgectl` generated it
+                    self.secret_values[document.name].append(_decrypt(document, device))
 
     def disturbed_since(self, at: float) -> set[str]:
         """Return the devices that have suffered from a fault since a time."""
@@ -72,17 +79,39 @@ class Facts:
         return [each for each in self.simulation.container_runs if each.is_running]
 
     def workload(self, run: ContainerRun) -> Workload:
-        """Return the workload from which a container was created."""
+        """Return the workload from which a container was created, with its secrets as signed."""
         assert run.workload is not None
-        return run.workload
+        if not run.workload.secrets:
+            return run.workload
+        revision = self.revisions[deployment_of(run.slot), run.version]
+        signed = revision.workloads_by_name[run.workload.name]
+        return replace(run.workload, secrets=signed.secrets, secrets_per=signed.secrets_per)
 
     def has_content(self, run: ContainerRun, workload: Workload) -> bool:
-        return content(self.workload(run)) == content(workload)
+        local = replace(workload, env=self.environment(workload, run.node), value_tables={})
+        return content(self.workload(run)) == content(local)
 
-    def has_secret(self, run: ContainerRun, since: int = -1) -> bool:
-        """Return whether a container that needs the secret has a value from this index on."""
-        values = self.secret_values[deployment_of(run.slot)][since:]
-        return not self.workload(run).secrets or any(e in values for e in run.secrets.values())
+    def environment(self, workload: Workload, device: str) -> dict[str, str]:
+        """Return a workload's variables on a device. A missing value keeps its placeholder."""
+        table = workload.value_tables.get(VALUE)
+        if table is None:
+            return workload.env
+        value = table.node.get(device) or table.site.get(self.devices[device].site) or table.default
+        return {k: value if value and v == PLACEHOLDER else v for k, v in workload.env.items()}
+
+    def secret_names(self, deployment: str, workload: Workload, device: str) -> list[str]:
+        """Return the `value_name` of each secret that a workload must get on a device."""
+        node = self.devices[device]
+        per = workload.secrets_per
+        return [value_name(f"{deployment}/{e}", per.get(e, ""), node) for e in workload.secrets]
+
+    def has_secret_value(self, run: ContainerRun, name: str, since: int) -> bool:
+        """Return whether a container has one of a secret's values, from this index on."""
+        return any(each in self.secret_values[name][since:] for each in run.secrets.values())
+
+    def has_current_secrets(self, run: ContainerRun) -> bool:
+        names = self.secret_names(deployment_of(run.slot), self.workload(run), run.node)
+        return all(self.has_secret_value(run, name, since=-1) for name in names)
 
     def was_ready(self, run: ContainerRun) -> bool:
         return run.ready_at <= (run.ended_at or self.now) and not is_bad(self.workload(run))
@@ -95,7 +124,9 @@ class Facts:
         """Yield the replicas that a revision asks for."""
         for workload in revision.workloads:
             if workload.every == "site":
-                suffixes = [f"~{e}" for e in workload.sites or self.simulation.scenario.sites]
+                sites = (e for e in self.simulation.scenario.sites if _runs_at(workload, e))
+                numbers = ["", *(f".{each}" for each in range(2, workload.replicas + 1))]
+                suffixes = [f"~{site}{number}" for site in sites for number in numbers]
             elif workload.every:
                 devices = (each for each in self.devices.values() if _matches(each, workload))
                 suffixes = [f"@{each.name}" for each in devices if each.scheduling != "drained"]
@@ -107,10 +138,11 @@ class Facts:
     def allowed_devices(self, slot: str, workload: Workload) -> set[str]:
         """Return the devices that the manifest allows for a replica."""
         _, separator, suffix = parts_of(slot)
+        target = suffix.partition(".")[0]
         return {
             each.name
             for each in self.devices.values()
-            if _matches(each, workload) and (separator == "." or suffix in {each.name, each.site})
+            if _matches(each, workload) and (separator == "." or target in {each.name, each.site})
         }
 
     def schedulable_devices(self) -> set[str]:
@@ -150,7 +182,21 @@ class Facts:
 
 def content(workload: Workload) -> object:
     """Return the settings that a program in the container can notice."""
-    return workload.image.digest, workload.env, workload.volumes, workload.ports, workload.secrets
+    settings = (workload.env, workload.value_tables, workload.secrets)
+    mapped = [each for each in workload.serves if each.target]
+    return workload.image.digest, settings, workload.volumes, workload.ports, mapped
+
+
+def value_name(secret: str, per: str, device: Node) -> str:
+    """Return the name of the value that a device gets, such as ``shop/password~shop-1``."""
+    return secret + {"": "", "site": f"~{device.site}", "node": f"@{device.name}"}[per]
+
+
+def _decrypt(secret: Secret, device: str) -> bytes:
+    signed = envelope.decode(fleet.decryption_key(device).open(sealing.from_text(secret.box)))
+    value = documents.parse(signed.payload_type, signed.body)
+    assert isinstance(value, documents.SecretValue)
+    return sealing.from_text(value.value)
 
 
 def is_bad(workload: Workload) -> bool:
@@ -171,5 +217,8 @@ def _matches(device: Node, workload: Workload) -> bool:
     key, is_label, value = workload.every.partition("=")
     if is_label:
         required[key] = value
-    is_at_site = not workload.sites or device.site in workload.sites
-    return is_at_site and required.items() <= device.labels.items()
+    return _runs_at(workload, device.site) and required.items() <= device.labels.items()
+
+
+def _runs_at(workload: Workload, site: str) -> bool:
+    return any(fnmatchcase(site, pattern) for pattern in workload.sites or ["*"])

@@ -9,7 +9,9 @@ from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.errors import ManifestError
+from edge.model import Workload
 from edge.sim.device.runtime import FAULT_VARIABLE
+from tests.sim.combined.facts import VALUE
 
 Table = dict[str, Any]
 WORKLOAD_NAMES = ("api", "cache", "db", "queue", "web")
@@ -21,12 +23,11 @@ GROUP_KEYS = ("every", "failover", "rejoin", "require", "sites")
 """The keys on which co-located workloads must agree."""
 
 
-def is_valid(table: Table) -> bool:
+def parse(table: Table) -> manifest.Manifest | None:
     try:
-        manifest.parse(toml.format_manifest(table))
+        return manifest.parse(toml.format_manifest(table))
     except ManifestError:
-        return False
-    return True
+        return None
 
 
 def matches_manifest(table: Table, revision: Deployment) -> bool:
@@ -36,12 +37,32 @@ def matches_manifest(table: Table, revision: Deployment) -> bool:
         return False
     for each in revision.workloads:
         count = each.every or each.replicas
-        default = count if each.needs else 1  # it may inherit the count of a job
+        default = count if each.needs or each.site_needs else 1  # it may inherit the count of a job
         if count != workloads[each.name].get(
             "every", workloads[each.name].get("replicas", default)
         ):
             return False
-    return True
+    return all(_has_site_settings(table, each) for each in revision.workloads)
+
+
+def _has_site_settings(table: Table, workload: Workload) -> bool:
+    written = table["workload"][workload.name]
+    split = {k: v["per"] for k, v in table.get("secret", {}).items() if k in workload.secrets}
+    pairs: list[tuple[object, object]] = [
+        ({*workload.needs, *workload.site_needs}, {*written.get("needs", ())}),
+        (workload.order, written.get("order", "")),
+        (workload.secrets_per, split),
+    ]
+    if written.get("every") == "site":
+        pairs.append((workload.replicas or 1, written.get("replicas", 1)))
+        pairs.append((list(workload.sites), written.get("sites", table.get("sites", []))))
+    if workload.values:
+        signed = workload.value_tables[VALUE]
+        pairs.append((signed.default, table["values"].get(VALUE)))
+        for kind in ("site", "node"):
+            overrides = {name: each[VALUE] for name, each in table["values"].get(kind, {}).items()}
+            pairs.append((getattr(signed, kind), overrides))
+    return all(actual == expected for actual, expected in pairs)
 
 
 def features(deployment: Deployment) -> Iterator[str]:
@@ -59,6 +80,16 @@ def features(deployment: Deployment) -> Iterator[str]:
             "secrets": each.secrets,
             "rollout": deployment.rollout and deployment.fallback,
             "bad-revision": FAULT_VARIABLE in each.env,
+            "site-replicas": each.every and each.replicas,
+            "site-pattern": any("*" in site for site in each.sites),
+            "site-needs": each.site_needs,
+            "site-waves": deployment.rollout and deployment.rollout.waves_by == "site",
+            "order-with-ports": each.order and each.ports,
+            "strict-group": deployment.together and each.failover == "strict",
+            "values": each.value_tables,
+            "site-secret": "site" in each.secrets_per.values(),
+            "node-secret": "node" in each.secrets_per.values(),
+            "mapped-port": any(port.target for port in each.serves),
         }
         yield from (name for name, is_used in used.items() if is_used)
 
@@ -107,8 +138,18 @@ class ManifestGenerator:
             edited = deepcopy(table)
             (edit,) = self._rng.choices(list(weights), list(weights.values()))
             edit(edited)
-            if edited != table and len(edited["workload"]) <= MAX_WORKLOADS and is_valid(edited):
+            if self._accept(edited) and edited != table:
                 return edited
+
+    def _accept(self, table: Table) -> bool:
+        """Leave out what `site_manifests` draws, so that stored seeds keep their manifests."""
+        written = table["workload"].values()
+        if len(written) > MAX_WORKLOADS or any({"every", "replicas"} <= e.keys() for e in written):
+            return False
+        if table.get("together") and any(each.get("failover") == "strict" for each in written):
+            return False
+        parsed = parse(table)
+        return parsed is not None and not any(e.template.site_needs for e in parsed.workloads)
 
     def _service(self) -> Table:
         self._builds += 1
@@ -128,7 +169,7 @@ class ManifestGenerator:
     def _add_workload(self, table: Table, workload: Table | None = None) -> None:
         template = self._pick(table)
         table["workload"][self._unused_name(table)] = workload or self._service()
-        _align_group(table, template)
+        align_group(table, template)
 
     def _add_job(self, table: Table) -> None:
         job = self._service()
@@ -146,8 +187,8 @@ class ManifestGenerator:
         new = self._unused_name(table)
         table["workload"][new] = table["workload"].pop(old)
         for workload in table["workload"].values():
-            if workload.get("needs") == [old]:
-                workload["needs"] = [new]
+            if "needs" in workload:
+                workload["needs"] = [new if each == old else each for each in workload["needs"]]
 
     def _update(self, table: Table) -> None:
         self._builds += 1
@@ -168,7 +209,7 @@ class ManifestGenerator:
             workload["replicas"] = self._rng.randint(1, 3)
         else:
             workload["every"] = self._rng.choice(["site", "site", "*", f"role={ROLES[0]}"])
-        _align_group(table, workload)
+        align_group(table, workload)
 
     def _set_constraint(self, table: Table) -> None:
         workload = self._pick(table)
@@ -177,8 +218,8 @@ class ManifestGenerator:
             "sites": [self._rng.choice(self._sites)],
             "ports": ["8080:80"],
         }
-        _toggle(workload, *self._rng.choice(list(constraints.items())))
-        _align_group(table, workload)
+        toggle(workload, *self._rng.choice(list(constraints.items())))
+        align_group(table, workload)
 
     def _set_failover(self, table: Table) -> None:
         workload = self._pick(table)
@@ -186,17 +227,17 @@ class ManifestGenerator:
         workload.pop("rejoin", None)
         if workload["failover"] == "available":
             workload["rejoin"] = self._rng.choice(["keep_original", "keep_taker", "keep_longest"])
-        _align_group(table, workload)
+        align_group(table, workload)
 
     def _toggle_together(self, table: Table) -> None:
         table["together"] = not table.get("together")
-        _align_group(table, self._pick(table))
+        align_group(table, self._pick(table))
 
     def _toggle_needs(self, table: Table) -> None:
         workload = self._pick(table)
-        _toggle(workload, "needs", [self._rng.choice(list(table["workload"]))])
+        toggle(workload, "needs", [self._rng.choice(list(table["workload"]))])
         table["together"] = True
-        _align_group(table, workload)
+        align_group(table, workload)
 
     def _add_volume(self, table: Table) -> None:
         self._mount_volume(self._pick(table))
@@ -212,11 +253,11 @@ class ManifestGenerator:
             "copies": self._rng.choice([1, 1, 2]),
             "failover_after": self._rng.choice(["0s", "10s"]),
         }
-        _toggle(workload, "replicate", settings)
+        toggle(workload, "replicate", settings)
 
     def _toggle_secret(self, table: Table) -> None:
         target = self._rng.choice(["$TOKEN", "/run/secrets/token"])
-        _toggle(self._pick(table), "secrets", {SECRET: target})
+        toggle(self._pick(table), "secrets", {SECRET: target})
 
     def _set_rollout(self, table: Table) -> None:
         strategies = ["rolling", "canary", "canary", "all-at-once", "blue-green"]
@@ -233,12 +274,12 @@ class ManifestGenerator:
             del table["rollout"]
 
 
-def _toggle(table: Table, key: str, value: object) -> None:
+def toggle(table: Table, key: str, value: object) -> None:
     if table.pop(key, None) is None:
         table[key] = value
 
 
-def _align_group(table: Table, template: Table) -> None:
+def align_group(table: Table, template: Table) -> None:
     """Give co-located workloads the placement of one of them."""
     if not table.get("together"):
         return

@@ -56,7 +56,7 @@ class RandomOperator:
         if newest.fallback and self.is_waiting:
             weights[self._control_rollout] = 8
         if any(each.secrets for each in newest.workloads):
-            weights[self._set_secret] = 5
+            weights[self._rotate_secret] = 5
         if not all(each.replicas or each.every for each in newest.workloads):
             weights[self._start] = 15
         (command,) = self._rng.choices(list(weights), list(weights.values()))
@@ -133,8 +133,9 @@ class RandomOperator:
         for section in text.split("\n\n"):
             self._facts.simulation.log("manifest", "ctl", section.strip().replace("\n", "; "))
         workloads = table["workload"]
-        needs_secret = any("secrets" in each for each in workloads.values())
-        if needs_secret and not self._facts.secrets[name] and self._rng.random() < 0.9:
+        needs_secret = any(SECRET in each.get("secrets", ()) for each in workloads.values())
+        is_set = self._facts.secrets[f"{name}/{SECRET}"]
+        if needs_secret and not is_set and self._rng.random() < 0.9:
             self._set_secret(name, feature="")
         self._revise(feature, f"deploy {name}.toml", name, partial(matches_manifest, table))
 
@@ -158,6 +159,9 @@ class RandomOperator:
             line = f"stop {target}"
 
         def is_requested(revision: Deployment) -> bool:
+            scaled = revision.workloads_by_name[workload.name]
+            if count and scaled.every == "site":  # it was stopped
+                return count == (scaled.replicas or 1)
             return count == sum(slot.startswith(target) for slot, _ in self._facts.slots(revision))
 
         self._revise("scale", line, target, is_requested)
@@ -178,14 +182,17 @@ class RandomOperator:
         action = self._rng.choice(["pause", "resume", "promote", "abort"])
         self._run("rollout-control", f"rollout {action} {name}")
 
-    def _set_secret(self, name: str, feature: str = "secret-set") -> None:
-        values = self._facts.secret_values[name]
+    def _rotate_secret(self, name: str) -> None:
+        self._set_secret(name, feature="secret-set")
+
+    def _set_secret(self, name: str, feature: str) -> None:
+        values = self._facts.secret_values[f"{name}/{SECRET}"]
         index = len(values)
         values.append(b"value %d" % index)
         Path("secret").write_bytes(values[index])
 
         def check(process: Process) -> Iterator[str]:
-            return effects.check_rotated(self._facts, name, index, process.began_at)
+            return effects.check_rotated(self._facts, f"{name}/{SECRET}", index, process.began_at)
 
         self._run(feature, f"secret set {name}/{SECRET} --from-file secret --yes {TIMEOUT}", check)
 

@@ -7,8 +7,9 @@ from edge.names import deployment_of
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from tests.sim.combined.facts import Facts, is_bad, signed_at
 
-SETTLED_SECONDS = 10.0
-"""How long all services must have run one revision: the bake time, and time to spread the news."""
+SPREAD_SECONDS = 7.0
+"""Time after the bake time in which all devices learn the outcome."""
+MIN_BAKE_SECONDS = 3.0
 
 
 @dataclass(frozen=True)
@@ -43,7 +44,8 @@ class RegressionMonitor:
 
     def _settled_revision(self, newest: Deployment, informed: frozenset[str]) -> Deployment | None:
         facts = self._facts
-        since = facts.now - SETTLED_SECONDS
+        bake = newest.rollout.healthy_for if newest.rollout else MIN_BAKE_SECONDS
+        since = facts.now - bake - SPREAD_SECONDS
         if signed_at(newest) > since:
             return None
         runs = [each for each in facts.runs(newest.name) if each.attempt is None]

@@ -13,17 +13,28 @@ from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.combined import convergence, diagnosis, edgectl, manifests
+from tests.sim.combined import convergence, diagnosis, edgectl, manifests, site_rules
 from tests.sim.combined.convergence import Gap
 from tests.sim.combined.facts import Facts
 from tests.sim.combined.incidents import Incidents
 from tests.sim.combined.operator import RandomOperator
 from tests.sim.combined.regressions import RegressionMonitor
+from tests.sim.combined.site_operator import SiteOperator
 
 FLEETS = ({"a": 2}, {"a": 3}, {"a": 3}, {"a": 3}, {"a": 3, "b": 1}, {"a": 2, "b": 2})
+SHOP_FLEETS = (
+    {"shop-1": 3},
+    {"shop-1": 2, "shop-2": 2},
+    {"shop-1": 3, "shop-2": 1},
+    {"shop-1": 2, "shop-2": 2, "office": 1},
+)
+SITE_SHARE = 0.7
+"""The share of seeds that also draw the keys for applications at every site."""
 PAUSES = ((0.1, 3.0), (3.0, 12.0), (12.0, 30.0))
 """Ranges of seconds between two steps, so that some overlap and others find a settled fleet."""
 CHECK_INTERVAL = 5.0
+STALL_REPORT_SECONDS = 100.0
+"""Time for a rollout to start, and to be reported after its deadline."""
 SETTLE_TIMEOUT = 400.0
 """Seconds; more than the longest back-off, and the wait for a neighbour after a power cut."""
 
@@ -40,15 +51,16 @@ class CombinedResult:
 class CombinedRun:
     """One simulation with its operator, faults and oracle."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, site_share: float) -> None:
         self._rng = Random(f"{seed} combined")
-        sites = self._rng.choice(FLEETS)
+        has_shops = Random(f"{seed} shops").random() < site_share
+        sites = self._rng.choice(SHOP_FLEETS if has_shops else FLEETS)
         devices = fleet.device_specs(sites)
         labels = {each.name: {"role": self._rng.choice(manifests.ROLES)} for each in devices}
         scenario = Scenario(seed=seed, sites=sites, labels=labels, deployments={}, duration=0.0)
         self.simulation = Simulation(scenario)
         self.facts = Facts(self.simulation)
-        self.operator = RandomOperator(self.facts)
+        self.operator = (SiteOperator if has_shops else RandomOperator)(self.facts)
         self._incidents = Incidents(self.facts)
         self._regressions = RegressionMonitor(self.facts)
         self._features: set[str] = set()
@@ -70,6 +82,7 @@ class CombinedRun:
         for gap in gaps:
             self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
         violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
+        violations += tuple(site_rules.find_violations(self.facts))
         return CombinedResult(
             problems=(*runner.check_safety(self.simulation), *violations),
             features=frozenset(self._features | self.operator.features | self._incidents.features),
@@ -102,7 +115,9 @@ class CombinedRun:
     def _settle(self) -> tuple[list[Gap], list[str]]:
         """Run until two checks in a row pass. Return the gaps, and the violations among them."""
         self.simulation.run(max(self.facts.now, self._incidents.ends_at) + CHECK_INTERVAL)
-        deadline = self.facts.now + SETTLE_TIMEOUT
+        rollouts = (each.rollout for each in self.facts.newest.values() if each.rollout)
+        timeouts = (each.progress_deadline + STALL_REPORT_SECONDS for each in rollouts)
+        deadline = self.facts.now + max([SETTLE_TIMEOUT, *timeouts])
         has_passed = False
         while True:
             self.operator.continue_rollouts()
@@ -120,5 +135,5 @@ class CombinedRun:
             has_passed = not unexplained
 
 
-def play(seed: int) -> CombinedResult:
-    return CombinedRun(seed).play()
+def play(seed: int, site_share: float = SITE_SHARE) -> CombinedResult:
+    return CombinedRun(seed, site_share).play()

@@ -1,0 +1,60 @@
+"""The rules for applications at every site, which must hold at every start of a container."""
+
+from collections.abc import Iterator
+
+from edge.documents import Deployment
+from edge.names import deployment_of, workload_of
+from edge.sim.device.runtime import ContainerRun
+from tests.sim.combined.effects import REPORT_DELAY
+from tests.sim.combined.facts import Facts, signed_at
+
+
+def find_violations(facts: Facts) -> Iterator[str]:
+    for run in facts.simulation.container_runs:
+        started = f"{run.slot} of revision {run.version} on {run.node} at {run.began_at:.1f} s"
+        yield from (f"{started} {each}" for each in _check_start(facts, run))
+    for name, copies in facts.secrets.items():
+        target = name.replace("@", "~").partition("~")[2]
+        for device in filter(None, copies):
+            if target not in {"", device, facts.devices[device].site}:
+                yield f"{name} was sealed for {device}"
+
+
+def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
+    revision = facts.revisions[deployment_of(run.slot), run.version]
+    workload = revision.workloads_by_name[workload_of(run.slot)]
+    if facts.workload(run).env != facts.environment(workload, run.node):
+        yield f"has the wrong values: {facts.workload(run).env}"
+    for name in facts.secret_names(revision.name, workload, run.node):
+        if not facts.has_secret_value(run, name, since=0):
+            yield f"has no value of {name}"
+    later = [
+        each
+        for each in facts.revisions.values()
+        if each.name == revision.name and each.version >= revision.version
+    ]
+    for name in workload.site_needs:
+        needed = revision.workloads_by_name[name]
+        is_stopped = not (needed.every or needed.replicas)
+        if not is_stopped and not any(_was_ready(facts, each, name, run) for each in later):
+            yield f"started before {name} was ready at its site"
+
+
+def _was_ready(facts: Facts, revision: Deployment, name: str, dependant: ContainerRun) -> bool:
+    """Return whether a workload was ready in a revision, before a container at its site started."""
+    needed = revision.workloads_by_name.get(name)
+    if needed is None or signed_at(revision) > dependant.began_at:
+        return False
+    site = facts.devices[dependant.node].site
+    runs = [
+        each
+        for each in facts.runs(revision.name)
+        if workload_of(each.slot) == name and facts.devices[each.node].site == site
+        if facts.has_content(each, needed)
+    ]
+    if needed.run:
+        done = (e for e in runs if e.exit_code == 0 and (e.ended_at or 0) <= dependant.began_at)
+        return any(needed.run.at or each.version == revision.version for each in done)
+    # An unchanged container carries on in the new revision.
+    recent = (e for e in runs if (e.ended_at or facts.now) > signed_at(revision) - REPORT_DELAY)
+    return any(facts.was_ready(each) and each.ready_at <= dependant.began_at for each in recent)
