@@ -384,7 +384,9 @@ class FailoverLoop:
     def replica_requires_lease(self, slot: Slot) -> bool:
         """Return whether a replica may only run under a lease."""
         movable = self.site_config.find_movable_replica(slot)
-        return movable is not None and movable.is_strict
+        if movable is None:  # a newer revision has removed it, but neighbours may not know that
+            return any(e.slot == slot and e.is_at_most_once for e in self.agent.replicas())
+        return movable.is_strict
 
     def _lease_of(self, slot: Slot) -> Lease:
         held = self.failover.leasing.held_leases(self.clock()).get(slot)
@@ -487,6 +489,7 @@ class FailoverLoop:
         status = agent.device_status()
         owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
         movable = config.filter_movable_replicas({*config.planned, *offered, *owned})
+        removed = self.failover.leasing.holders.keys() - movable.keys()  # leased until they stop
         is_active = status.scheduling == "active"
         own_fault = {self.failover.me: agent.facts.trouble}
         return FailoverInput(
@@ -502,7 +505,7 @@ class FailoverLoop:
             refused=agent.refused_takeovers(movable),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
-            local={slot: self._local_replica(slot) for slot in movable},
+            local={slot: self._local_replica(slot) for slot in (*movable, *removed)},
             is_local_known=agent.observed.is_complete or bool(agent.facts.trouble),
             voters=agent.ledger.voters.get(status.site),
             can_take_over=status.is_ready and not status.is_revoked and is_active,
