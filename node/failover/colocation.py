@@ -110,6 +110,7 @@ def _lease_group(inputs: FailoverInput, slots: tuple[Slot, ...]) -> LeaseGroup:
         required=required,
         unplanned=tuple(slot for slot in strict if slot not in required),
         running=frozenset(slot for slot in strict if inputs.local_state(slot).is_running),
+        starting=frozenset(slot for slot in strict if inputs.local_state(slot).is_starting),
     )
 
 

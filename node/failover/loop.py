@@ -525,6 +525,7 @@ class FailoverLoop:
         since = min((each for each in starts if each is not None), default=None)
         return LocalReplicaState(
             is_running=bool(running) or slot in local.busy,
+            is_starting=not running and slot in local.busy,
             is_healthy=local.healthy_revision(slot) > 0,
             running_for=max(0.0, now - since) if since is not None else 0.0,
             is_prepared=self.agent.has_image_for_replica(slot),

@@ -29,6 +29,8 @@ class LocalReplicaState(Struct, frozen=True, kw_only=True):
 
     is_running: bool = False
     """Whether a process is running, or actions that may start one are in progress."""
+    is_starting: bool = False
+    """Whether only such actions make `is_running` true."""
     is_healthy: bool = False
     running_for: float = 0.0
     """The container's uninterrupted uptime, in seconds."""

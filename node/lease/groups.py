@@ -22,6 +22,8 @@ class LeaseGroup(Struct, frozen=True, kw_only=True):
     Voters refuse their leases, so the rest of the group does not wait for them.
     """
     running: frozenset[Slot] = frozenset()
+    starting: frozenset[Slot] = frozenset()
+    """Those of `running` that have no process yet. Without a lease, their start fails."""
 
     @property
     def members(self) -> tuple[Slot, ...]:
@@ -43,4 +45,5 @@ class LeaseGroup(Struct, frozen=True, kw_only=True):
 
     def is_leased(self, held: AbstractSet[Slot]) -> bool:
         """Return whether the group may keep running or, if it is stopped, may start."""
-        return all(slot in held for slot in self.running or self.required)
+        active = [slot for slot in self.running if slot in held or slot not in self.starting]
+        return all(slot in held for slot in active or self.required)
