@@ -1,0 +1,29 @@
+"""Connects to this shop's database, with the password in $PGPASSWORD."""
+
+import threading
+
+import psycopg2
+
+_lock = threading.Lock()
+_shared = []
+
+
+def connect(**options):
+    """Open a connection. The name `db` leads to the database of the caller's own site."""
+    connection = psycopg2.connect(host="db", user="postgres", connect_timeout=10, **options)
+    connection.autocommit = True
+    return connection
+
+
+def query(statement, *parameters):
+    """Run a statement on the shared connection, which is replaced after an error."""
+    with _lock:
+        if not _shared:
+            _shared.append(connect(tcp_user_timeout=10_000))
+        try:
+            with _shared[0].cursor() as cursor:
+                cursor.execute(statement, parameters)
+                return cursor.fetchall()
+        except psycopg2.Error:
+            _shared.pop().close()
+            raise
