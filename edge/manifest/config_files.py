@@ -59,8 +59,8 @@ def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...
     keys = substitution.referenced_labels(texts.values())
     for key in keys:
         if not names.LABEL_KEY.fullmatch(key) or key.startswith(FACT_PREFIX):
-            problem = f"cannot use @{{{key}}}: write a key of [values], a label that you set"
-            raise place.error(f"{problem}, or @@{{ for a literal @{{")
+            problem = f"cannot use @{{{key}}}: write a label that you gave the device"
+            raise place.error(f"{problem}, a key of [values], or @@{{ for a literal @{{")
     return keys
 
 

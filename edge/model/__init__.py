@@ -8,7 +8,6 @@ Defaults are the hardened settings. Defaults are not encoded, so a field that we
 one is always visible in the signed bytes. A new field needs a `Since` marker.
 """
 
-import hashlib
 from collections.abc import Mapping
 from functools import cached_property
 from types import MappingProxyType
@@ -353,15 +352,15 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
     node: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
 
     @cached_property
-    def _digest(self) -> bytes:
-        return hashlib.sha256(json.encode(self, order="deterministic")).digest()
+    def _encoded(self) -> bytes:
+        return json.encode(self, order="deterministic")
 
     def __eq__(self, other: object) -> bool:
-        """Compare in constant time, because workloads are compared once for each replica."""
-        return isinstance(other, ValueTable) and self._digest == other._digest
+        """Compare as bytes, which is much faster: workloads are compared for each replica."""
+        return isinstance(other, ValueTable) and self._encoded == other._encoded
 
     def __hash__(self) -> int:
-        return hash(self._digest)
+        return hash(self._encoded)
 
 
 class Workload(Value, frozen=True):

@@ -36,6 +36,8 @@ replicate = { copies = 2 }
 [workload.job]
 build = { secrets = { token = { env = "TOKEN" } } }
 run = {}
+[secret]
+token = { per = "site" }
 [rollout]
 window = { opens = "@daily", lasts = "1h" }
 """
@@ -67,7 +69,7 @@ def test_is_a_valid_schema_that_describes_every_key():
 
 
 def test_has_the_same_keys_as_the_parser(monkeypatch):
-    accepted = {}
+    accepted = {("values",): {"site", "node"}}  # the user chooses its other keys
 
     def record(table, known):
         names = {"service", "db", "job", "nofile", "token", "/run/secrets/token"}
