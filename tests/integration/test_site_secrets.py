@@ -61,6 +61,7 @@ def test_values_are_set_before_the_first_deploy(shop):
     assert not stored(shop)
     shop.ec("secret", "set", "shop/key", "--from-folder", str(keys))
     shop.ec("secret", "generate", "shop/pw", "--site", "shop-*", "--site", "lab")
+    set_value(shop.site, "shop/pw", code=1)
     path = shop.site.folder / "shop.toml"
     path.write_text(MANIFEST.format(registry=shop.registry.name))
     shop.ec("deploy", str(path), "--yes")

@@ -39,6 +39,7 @@ from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import Rotation
 from edge.documents import Deployment, Secret
 from edge.errors import RequestError, TrustError
+from edge.names import deployment_of
 from edge.registry import access
 from edge.text_utils import closest_match, join_truncated, pluralise
 
@@ -174,6 +175,10 @@ def _current_per(fleet: Fleet, name: str) -> str:
 
 def _select_values(fleet: Fleet, selector: ValueSelector) -> list[str]:
     selector.require_per(_current_per(fleet, selector.secret))
+    if not selector.per and fleet.snapshot.newest_revision(deployment_of(selector.secret)) is None:
+        for per in secret_values.SEPARATORS:
+            if sealed.stored_values(fleet.ledger, selector.secret, per):
+                selector.require_per(per)
     known = targets.enrolled_targets(fleet.snapshot.devices().values(), selector.per)
     names = selector.select(known)
     for pattern in selector.patterns:
@@ -230,7 +235,8 @@ def _report_rotation(
     is_waiting: bool,
 ) -> list[ReplicaRow]:
     """Print what the submitted values do to running replicas; return the replicas that use them."""
-    sent = {each.name for each in result.documents if isinstance(each, Secret)}
+    own = sealed.OPERATOR_PREFIX + fleet.operator_public_key  # only a new version lacks this copy
+    sent = {e.name for e in result.documents if isinstance(e, Secret) and e.recipient == own}
     affected = _replicas_using(fleet, deployment, sent, replicas)
     for line in rotation_status.describe_effects(deployment, affected):
         terminal.print_message(line)

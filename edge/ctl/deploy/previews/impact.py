@@ -106,9 +106,9 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return self.after.rollout if self.after.fallback else None
 
     def unset_secrets(self, workload: Workload) -> list[str]:
-        """Return the secrets of a workload that were never set."""
-        names = {f"{self.after.name}/{name}" for name in workload.secrets}
-        return sorted(e for e in self.missing_secrets if secret_values.secret_of(e) in names)
+        """Return the fleet-wide secrets of a workload that were never set."""
+        names = secret_values.fleet_wide_values(self.after.name, [workload])
+        return sorted(self.missing_secrets & names)
 
     @cached_property
     def old_workloads(self) -> Mapping[str, Workload]:
