@@ -268,6 +268,9 @@ class Api:
         "Submit signed documents; stops at the first rejected document",
         Results,
         body=BundleSchema,
+        parameters=[
+            header_param("Tutti-Schema", "the newest schema version that the client reads")
+        ],
         other_responses=dict.fromkeys(
             (400, 403, 409), json_response("a document was refused", Results)
         ),
@@ -277,9 +280,11 @@ class Api:
         address = self._admit(request)
         headers = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
         code, keys, certificate = (request.headers.get(each, "") for each in headers)
+        stated = request.headers.get("tutti-schema", "")[:9]
+        schema = max(int(stated) if stated.isdecimal() else 0, schemas.FIRST_SCHEMA)
         with self._bodies.reserve(address) as hold:
             body = await requests.read_body(request, envelope.BUNDLE_MAX, hold)
-            answer = await self._writer.submit(body, code, keys, certificate)
+            answer = await self._writer.submit(body, code, keys, certificate, schema)
         if all(each.result == "accepted" for each in answer.results):
             self._rate_limits.refund_token(address)
         return requests.as_json(Results(results=answer.results), answer.status)

@@ -31,7 +31,6 @@ from edge.documents import (
     Voucher,
     codec,
     kinds,
-    schemas,
 )
 from edge.errors import WireError
 from edge.trust import Accepted, Known, Refused, Verdict, grants, judge, succession
@@ -319,26 +318,8 @@ def _check_new_document(state: HubState, accepted: Accepted, has_image: HasImage
             return check_upgrade(state.ledger.upgrade, upgrade, has_image)
         case Deployment() as release if grants.is_release(release):
             return check_release(state, accepted, release, has_image)
-        case Deployment() as revision if refused := _check_parent(state, revision):
-            return refused
         case _:
             return access.check_deployment(state, accepted, has_image)
-
-
-def _check_parent(state: HubState, revision: Deployment) -> Refused | None:
-    """Reject a revision from an `edgectl` that is too old to see the one that it would replace."""
-    current = state.ledger.deployments.get(revision.name)
-    head = state.ledger.head(revision.stream)
-    if current is None or head is None or revision.parent == head.digest:
-        return None
-    needed, feature = schemas.required_schema(current)
-    if needed < schemas.SITE_SCHEMA or schemas.required_schema(revision)[0] >= needed:
-        return None
-    problem = (
-        f"the new revision is not based on revision {current.version} of {current.name}, which "
-        f"uses `{feature}`; upgrade edgectl if it is older than the hub, and deploy again"
-    )
-    return Refused(reason="conflict", problem=problem, kind="deployment")
 
 
 def check_upgrade(last: Upgrade | None, upgrade: Upgrade, has_image: HasImage) -> Refused | None:

@@ -21,14 +21,22 @@ from edge import envelope, tls
 from edge.api.alerts import Alerts
 from edge.api.blobs import ImageStore
 from edge.api.hub import HubRow, Result
-from edge.documents import Assignment, Document, Plan
+from edge.documents import Assignment, Document, Plan, schemas
 from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, Verdict, hubkeys
 from hub.blobs import store as blob_store
 from hub.calls.mailboxes import ReplyBuffers
-from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
+from hub.intake import (
+    adoption,
+    bundles,
+    certificates,
+    decision,
+    decision_events,
+    old_clients,
+    recovery_requests,
+)
 from hub.intake.adoption import AttachHubRequest, AttachHubResult
 from hub.intake.bundles import DocumentBatchResult
 from hub.intake.certificates import CertificateIssuer
@@ -125,7 +133,12 @@ class StateWriter:
         self._after_trust()
 
     async def submit(
-        self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
+        self,
+        body: bytes,
+        code: str = "",
+        keys: str = "",
+        certificate: str = "",
+        client_schema: int = 0,
     ) -> BatchResponse:
         """Process a batch of signed documents; raise `StoreError` if it cannot be stored.
 
@@ -142,6 +155,10 @@ class StateWriter:
                 if keys:
                     return await self._replace_lost_hub(request, keys)
                 return await self._adopt(request)
+            schema = client_schema or schemas.newest_schema()
+            ledger = self.state.ledger
+            if refused := old_clients.find_overwrite(ledger, envelopes, schema, self.clock()):
+                return self._refuse(refused)
             return await self._accept_bundle(envelopes, certificate)
 
     @property

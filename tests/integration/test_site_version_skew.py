@@ -78,10 +78,8 @@ def test_old_programs_harm_neither_this_deployment_nor_others(mixed: Mixed):
     wait(lambda: lab.edgectl(*call, code=None).stdout, "the first replica to answer by name")
 
     assert second in mixed.before("ps")
-    for _ in range(3):  # each attempt takes a higher revision number
-        with pytest.raises(AssertionError) as refused:
-            mixed.before("deploy", lab.manifest("shop", SHOP), "--yes")
-    assert "upgrade edgectl" in str(refused.value)
+    with pytest.raises(AssertionError, match="upgrade edgectl"):
+        mixed.before("deploy", lab.manifest("shop", SHOP), "--yes")
 
     containers = lab.containers(old, "other")
     mixed.downgrade(old)

@@ -190,6 +190,7 @@ class HubClient:
         """
         optional = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
         headers = {name: value for name, value in optional.items() if value}
+        schema = {"Tutti-Schema": str(newest_schema())}
         results: list[Result] = []
         batches = units.batch_by_size(
             sealed, len, MAX_BATCH_PAYLOAD_BYTES, envelope.BUNDLE_COUNT_MAX, separator_size=1
@@ -197,13 +198,13 @@ class HubClient:
         for part in batches:
             body = envelope.bundle(part)
             try:
-                reply = self._connection.post("/v1/documents", body, headers)
+                reply = self._connection.post("/v1/documents", body, headers | schema)
             except Unreachable:
                 if headers or not self._connection.has_several_addresses:
                     raise
                 # Retry on the next leader; what the previous one stored comes back as
                 # "known".
-                reply = self._connection.post("/v1/documents", body)
+                reply = self._connection.post("/v1/documents", body, schema)
             results += _results(reply)
         return tuple(results)
 

@@ -285,16 +285,3 @@ def test_certificate_does_not_authorise_other_documents() -> None:
     assert (
         bundles.verify_and_apply_documents(state, [document], NOW, bearer).first_refusal is not None
     )
-
-
-@pytest.mark.parametrize(
-    ("replicas", "has_parent", "verdict"),
-    [(0, False, Refused), (0, True, Accepted), (3, False, Accepted)],
-)
-def test_a_lower_schema_must_be_based_on_the_current_revision(state, replicas, has_parent, verdict):
-    current = builders.deployment(workloads=(builders.workload(every="site", replicas=2),))
-    workload = builders.workload(every="site", replicas=replicas)
-    parent = builders.digest(current) if has_parent else ""
-    new = builders.deployment(version=2, workloads=(workload,), parent=parent)
-    bundle = bundles.verify_and_apply_documents(state, [signed(current), signed(new)], NOW)
-    assert kinds(bundle) == [Accepted, verdict]

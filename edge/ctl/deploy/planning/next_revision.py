@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edge import documents, envelope, rollout_status
+from edge import documents, rollout_status
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import permissions
 from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
@@ -15,7 +15,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import handover
-from edge.documents import Control, Deployment, codec
+from edge.documents import Control, Deployment
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, TrustError
 from edge.manifest.values import size_advice
@@ -26,6 +26,7 @@ from edge.trust import authority, grants, release_rules
 def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
     """Return the next revision of the deployment, unsigned."""
     stream = f"deployment/{request.name}"
+    head = fleet.ledger.head(stream)
     before = fleet.snapshot.deployments().get(request.name)
     releasable = {each.name for each in request.workloads if each.deploy_keys}
     deployment = Deployment(
@@ -34,7 +35,7 @@ def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
         version=fleet.store.next_document_version(stream),
         issued_at=fleet.now(),
         workloads=request.workloads,
-        parent=_parent_digest(fleet, request.name),
+        parent=head.digest if head else "",
         scope=handover.target_scope_name(fleet, request.name),
         together=request.together,
         origins={name: each for name, each in request.origins.items() if name in releasable},
@@ -138,11 +139,3 @@ def _newest_rollout_command(snapshot: Snapshot, revision: Deployment) -> Control
     ledger = snapshot.documents(stream)
     command = rejections.unverified_document(stream, snapshot.rejected, ledger)
     return command if isinstance(command, Control) else ledger.controls.get(revision.name)
-
-
-def _parent_digest(fleet: Fleet, name: str) -> str:
-    """Return the digest of the revision that a deploy replaces, even if it is unverified."""
-    if rejected := fleet.snapshot.unverified_deployment(name):
-        return envelope.digest(codec.type_of(rejected), codec.encode(rejected))
-    head = fleet.ledger.head(f"deployment/{name}")
-    return head.digest if head else ""
