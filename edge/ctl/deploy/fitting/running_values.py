@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from edge import placement, substitution
-from edge.ctl.deploy.loading.request import DeployRequest
 from edge.errors import ConfigError
 from edge.names import NodeName, Slot, workload_of
 from edge.placement import NodeView, slot_kinds
@@ -11,7 +10,7 @@ from edge.text_utils import join_truncated
 
 
 def check_running_values(
-    request: DeployRequest, nodes: Iterable[NodeView], running: Mapping[Slot, NodeName]
+    request: placement.Request, nodes: Iterable[NodeView], running: Mapping[Slot, NodeName]
 ) -> None:
     """Raise if a replica in ``running`` is to stay on its device, and lacks a value there."""
     missing = sorted(set(_missing_values(request, nodes, running)))
@@ -25,7 +24,7 @@ def check_running_values(
 
 
 def _missing_values(
-    request: DeployRequest, nodes: Iterable[NodeView], running: Mapping[Slot, NodeName]
+    request: placement.Request, nodes: Iterable[NodeView], running: Mapping[Slot, NodeName]
 ) -> Iterator[tuple[str, str]]:
     """Yield each missing key with the site of its replica."""
     workloads = {each.name: each for each in request.workloads if each.value_tables}
