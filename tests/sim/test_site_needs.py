@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.ctl.volumes import failed_update
 from edge.health.problems import Kind
 from edge.names import workload_of
 from edge.sim import network
@@ -239,20 +241,45 @@ def test_failed_migration_leaves_web_untouched_and_has_a_restore_point(world) ->
     assert since < copy.taken_at < migration.began_at
     assert serving(world) == all_at(1)
     # `deploy` looks for the points of the revision that the original reports.
-    (data,) = device_of(world, "db").daemon.reporter.build_report().data
+    with open_fleet() as fleet:
+        reported = failed_update.reported_data("shop", fleet.hub.nodes())
+    (data,) = (data for _, data in reported if data.role == "primary")
     assert (data.marked_revision, data.marked_lag) == (2, 0)
 
 
-def test_takeover_during_a_blocked_update_keeps_the_old_revision(world) -> None:
-    changes = {"rollout": {}, "migrate": {"require": {"role": "db"}}}
+@pytest.mark.parametrize("is_drain", [False, True])
+def test_replica_that_moves_during_a_blocked_update_keeps_the_old_revision(world, is_drain) -> None:
+    slow = {"health": SERVICE["health"] | {"start_period": "300s"}}
+    changes = {"rollout": {}, "db": slow, "migrate": {"require": {"role": "db"}}}
     assert deploy(world, 1, **changes) == ExitCode.OK
-    assert deploy(world, 2, "--timeout 1s", **changes) == ExitCode.TIMED_OUT
-    run_until(world, lambda: serving(world).get("db") == [2])
-    world.nodes["n1"].kill_daemon()
-    world.run_for(30).nodes["n2"].cut_power()
-    run_until(world, lambda: serving(world)["web"] == [1, 1])
-    world.nodes["n1"].start_daemon()
-    run_until(world, lambda: serving(world) == all_at(2) | {"till": [2]})
+    runtime = world.nodes["n1"].containers
+    runtime.find_fault = lambda each: "unhealthy" if each.version == 2 else ""
+    assert deploy(world, 2, "--timeout 30s", **changes) == ExitCode.TIMED_OUT
+    if is_drain:
+        assert run(world, "node drain n2") == ExitCode.OK
+    else:
+        world.nodes["n2"].cut_power()
+    assert serving(world.run_for(30), ("n1", "n3")) == {"db": [2], "web": [1, 1], "till": [1]}
+    runtime.find_fault = lambda _: ""
+    run_until(world, lambda: serving(world, ("n1", "n3")) == all_at(2) | {"till": [2]})
+
+
+@pytest.mark.parametrize("world", [{"shop-7": 3}], indirect=True)
+def test_shop_with_values_secrets_and_a_published_port(world) -> None:
+    text = Path(__file__).with_name("shop.toml").read_text()
+    Path("key").write_text("secret")
+    for line in (
+        "node label n3 role=till",
+        "secret generate shop/db-password --site shop-*",
+        "secret set shop/terminal-key --node n3 --from-file key",
+    ):
+        assert run(world, line) == ExitCode.OK
+    for tag, started in ((2, ORDER), (3, ORDER[1:])):
+        since = world.kernel.now
+        Path("shop.toml").write_text(text.replace(':2"', f':{tag}"'))
+        assert run(world, "deploy shop.toml --yes --timeout 200s") == ExitCode.OK
+        assert_order(world, since, started)
+    assert serving(world.run_for(10)) == {"db": [1], "web": [2, 2], "till": [2]}
 
 
 @pytest.mark.parametrize("till", [{}, CRASH], ids=["good", "bad"])

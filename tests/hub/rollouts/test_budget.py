@@ -76,6 +76,14 @@ def test_updating_replica_does_not_block_its_outdated_dependency(group_by) -> No
     assert forward(stalled, unit("b", node="n1"), unit("c"), limits=limits).starting == {"b"}
 
 
+def test_updating_replica_leaves_the_sites_turn_to_a_dependency_on_another_device() -> None:
+    db = unit("db")
+    stalled = unit("web", assigned=NEW, needs=("db",))
+    inputs = rollout_input(stalled, db, limits=replace(LIMITS, group_by="site"))
+    inputs = replace(inputs, scope=replace(inputs.scope, has_site_needs=True))
+    assert budget.select_replicas_to_update(inputs, [db]).starting == {"db"}
+
+
 def test_all_at_once_ignores_the_budget() -> None:
     limits = msgspec.structs.replace(LIMITS, strategy="all-at-once")
     waiting = [unit(name) for name in ("n1", "n2", "n3")]
