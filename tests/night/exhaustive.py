@@ -410,6 +410,12 @@ EXHAUSTIVE_PARTS = {
     "chaos": Part(
         15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
     ),
+    "shop": Part(
+        15,
+        "the example shop at three sites, through updates and failures",
+        integration("shop"),
+        ("docs/examples/shop", "hub/rollouts", "node/desired", "node/failover", "node/replication"),
+    ),
     "soak-short": Part(
         5,
         "a real application through five fixed events",

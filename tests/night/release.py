@@ -83,6 +83,7 @@ RELEASE_PARTS = {
             "reboot::a_site_reboots_without_losing_a_request_or_data",
         ),
     ),
+    "release-shop": Part(15, "the example shop at three sites", on_labs("shop")),
     "release-soak": Part(10, "a real application through five events", on_labs("soak")),
     "release-network": Part(
         20,

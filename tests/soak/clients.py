@@ -1,11 +1,10 @@
 """The clients of the application. They run on this host and know only the floating address.
 
 Each client stores rows, publishes messages, sends datagrams from a single socket, and listens on
-a long-lived connection. That connection passes through nginx and the Python service to a LISTEN
-in PostgreSQL, and no hop has a keepalive or a timeout.
+a long-lived connection. That connection passes through nginx and the web service to a LISTEN
+in PostgreSQL, and no hop has a keepalive or a timeout of less than two hours.
 """
 
-import http.client
 import itertools
 import math
 import socket
@@ -13,11 +12,11 @@ import socketserver
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 
 from paho.mqtt import client as mqtt
 
-from tests.soak.application import HTTP_PORT, MQTT_PORT, UDP_PORT
+from tests.soak.application import MQTT_PORT, UDP_PORT
 from tests.soak.fleet import Fleet
 from tests.soak.observations import (
     DATAGRAMS,
@@ -28,13 +27,13 @@ from tests.soak.observations import (
     Observations,
     ServerReport,
 )
+from tests.support.shop_example import ERRORS, ShopClient, write_certificate
 
 INTERVAL = 0.7
 """Seconds between two requests of a client."""
 TIMEOUT = 5.0
 DATAGRAM_TIMEOUT = 1.0
 """A sender must not pause for long: its connection tracking entry would expire."""
-ERRORS = (OSError, http.client.HTTPException)
 
 
 class MqttSession:
@@ -91,6 +90,8 @@ class Clients:
         self._address = fleet.floating_address
         self._seen = seen
         self._timeout = TIMEOUT * fleet.slowdown
+        self.certificate = write_certificate(fleet.folder / "soak.pem", self._address)
+        self._shop = ShopClient(self._address, self.certificate, self._timeout)
         self._interval = INTERVAL * fleet.slowdown
         self._datagram_timeout = DATAGRAM_TIMEOUT * min(fleet.slowdown, 10)
         self._stopping = threading.Event()
@@ -122,7 +123,7 @@ class Clients:
         for stream, opened_at in list(self._streams.values()):
             if opened_at > opened_after:
                 with suppress(OSError):
-                    stream.shutdown(socket.SHUT_RDWR)
+                    socket.socket.shutdown(stream, socket.SHUT_RDWR)  # below TLS
 
     def youngest_stream_age(self) -> float:
         """Return the seconds since a client last opened its long-lived connection."""
@@ -131,7 +132,7 @@ class Clients:
     def read_back(self, store: str) -> set[str]:
         """Return the keys of all rows or messages; raise one of `ERRORS` on failure."""
         if store == ROWS:
-            return set(self._request("GET", "/rows").split())
+            return set(self._shop.list_sales())
         with closing(MqttSession(self._address, self._timeout)) as session:
             return session.read_all()
 
@@ -148,17 +149,7 @@ class Clients:
                 return
 
     def _store_rows(self, client: str) -> None:
-        self._repeat(ROWS, client, lambda key: self._request("POST", f"/rows/{key}"))
-
-    def _request(self, method: str, path: str) -> str:
-        connection = http.client.HTTPConnection(self._address, HTTP_PORT, self._timeout)
-        with closing(connection):
-            connection.request(method, path)
-            with connection.getresponse() as response:
-                body = response.read().decode()
-        if response.status != http.HTTPStatus.OK:
-            raise ConnectionError(f"HTTP {response.status}: {' '.join(body.split())[:120]}")
-        return body
+        self._repeat(ROWS, client, lambda key: self._shop.sell(key)["version"])
 
     def _publish(self, client: str) -> None:
         def store(key: str) -> str:
@@ -189,11 +180,9 @@ class Clients:
 
     def _listen(self, client: str) -> None:
         while not self._stopping.is_set():
-            with suppress(OSError), ExitStack() as stack:
-                address = (self._address, HTTP_PORT)
-                stream = stack.enter_context(socket.create_connection(address, self._timeout))
+            with suppress(OSError), self._shop.connect() as stream:
                 self._streams[client] = (stream, time.monotonic())
-                stream.sendall(b"GET /stream HTTP/1.0\r\n\r\n")
+                stream.sendall(b"GET /live HTTP/1.0\r\n\r\n")
                 if stream.recv(4096).startswith(b"HTTP/1.1 200"):
                     self._follow(client, stream)
             self._stopping.wait(self._interval)

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.soak import checks, images, takeovers, transfers
-from tests.soak.application import DEPLOYMENTS, FAILOVER_AFTER, NAMES, Settings
+from tests.soak.application import FAILOVER_AFTER, NAMES, Settings
 from tests.soak.observations import MESSAGES, Audit
 from tests.soak.session import Session, SoakError
+from tests.support.shop_example import BAD_VERSION
 
 SHORT_OUTAGE = 3.0
 """Seconds without link or power: long enough for the other devices to start a failover.
@@ -27,61 +28,71 @@ RESET_FROM_AGE = 20.0
 """Seconds after which the neighbours know of a connection to the floating address, and reset it."""
 DEVICES = ("db", "broker", "other")
 """Devices are named by what they run, so that a list of events means the same in every run."""
+PARTS = {"db": "shop/db", "broker": "broker", "shop": "shop"}
+"""An event's target → its name in commands."""
 EVENTS_PER_LONG_OUTAGE = 75
 
 
 def update(session: Session, target: str) -> None:
-    """Deploy the next image of the Python service, or change a variable of a deployment."""
-    if target == "api":
-        versions = images.API_VERSIONS
+    """Deploy the next image of the web service, or change a variable of the target."""
+    if target == "web":
+        versions = images.APP_VERSIONS
         following = versions[versions.index(session.settings["shop"].version) - 1]
         session.deploy("shop", version=following)
+    elif target == "db":
+        session.deploy("shop", db_build=session.settings["shop"].db_build + 1)
     else:
         session.deploy(target, build=session.settings[target].build + 1)
 
 
 def bad_update(session: Session, target: str) -> None:
     """Deploy a service that crashes or a migration that fails, then correct the mistake."""
-    if target == "api":
-        session.deploy_broken("shop", version=images.BAD_API_VERSION)
+    if target == "web":
+        session.deploy_broken("shop", version=BAD_VERSION)
         session.settle()  # on the previous revision
         update(session, target)
     else:
-        session.deploy_broken(target, is_broken=True)
-        session.deploy(target)
+        session.deploy_broken("shop", is_broken=True)
+        session.deploy("shop")
 
 
-def rollback(session: Session, deployment: str) -> None:
-    """Return to the newest revision that differs from the current one and that the hub keeps."""
+def rollback(session: Session, target: str) -> None:
+    """Return to the newest revision in which the target differs, and that the hub keeps."""
+    deployment = PARTS[target].partition("/")[0]
+
+    def differs(settings: Settings) -> bool:
+        current = session.settings[deployment]
+        return settings.db_build != current.db_build if target == "db" else settings != current
 
     def find_candidates() -> list[tuple[int, Settings]]:
         kept = {row["version"] for row in session.query("rollout", "history", deployment)}
-        current = session.settings[deployment]
-        return [
-            each for each in session.history[deployment] if each[0] in kept and each[1] != current
-        ]
+        return [e for e in session.history[deployment] if e[0] in kept and differs(e[1])]
 
     while not (candidates := find_candidates()):
-        update(session, deployment)
+        update(session, target)
     revision, settings = candidates[-1]
     session.change("rollout", "undo", deployment, f"--to={revision}")
     session.settings[deployment] = settings
 
 
 def scale(session: Session, replicas: str) -> None:
-    """Scale the Python service; to two replicas if it already has that many."""
+    """Scale the web service; to two replicas if it already has that many."""
     workload = f"shop/{session.settings['shop'].name}"
     slots = [slot for _, slot in checks.running_servers(session.seen) if slot.startswith(workload)]
     session.change("scale", workload, "2" if len(slots) == int(replicas) else replicas)
 
 
-def stop_and_start(session: Session, deployment: str) -> None:
-    session.change("stop", deployment)
-    session.change("start", deployment)
+def stop_and_start(session: Session, target: str) -> None:
+    """Stop a deployment, or the database after each workload that needs it."""
+    if target == "db":
+        for dependant in ("nginx", "till", session.settings["shop"].name, "migrate", "backup"):
+            session.change("stop", f"shop/{dependant}")
+    session.change("stop", PARTS[target])
+    session.change("start", PARTS[target].partition("/")[0])
 
 
 def rename(session: Session, deployment: str) -> None:
-    """Rename the broker, which has a volume, or the Python service, which nginx calls."""
+    """Rename the broker, which has a volume, or the web service, which nginx calls."""
     (name,) = set(NAMES[deployment]) - {session.settings[deployment].name}
     session.deploy(deployment, name=name)
 
@@ -90,7 +101,7 @@ def rotate_secret(session: Session, _: str) -> None:
     """Change the database's password, and wait until every server that has it was replaced."""
     since = time.monotonic()
     session.set_password(secrets.token_hex(8), "--wait", session.timeout_option)
-    workloads = ("db/postgres.", f"shop/{session.settings['shop'].name}.")
+    workloads = ("shop/db~", f"shop/{session.settings['shop'].name}~")
 
     def is_rotated() -> bool:
         reports = [each for each in session.seen.reports if each.slot.startswith(workloads)]
@@ -105,19 +116,18 @@ def drain(session: Session, role: str) -> None:
     """Drain a device and uncordon it. The database and the broker take their data along."""
     device = session.find_device(role)
     _drain(session, device)
-    session.settle()
     if device in {session.find_device("db"), session.find_device("broker")}:
         raise SoakError(f"the drain of {device} succeeded, but a replica with data is still there")
     session.edgectl("node", "uncordon", device)
 
 
-def move(session: Session, deployment: str) -> None:
+def move(session: Session, role: str) -> None:
     """Move the database or the broker to the next device, which may already have the other."""
     devices = list(session.fleet.devices)
-    target = devices[devices.index(session.find_device(deployment)) - 1]
-    session.edgectl("move", deployment, f"--to={target}", session.timeout_option)
-    if (device := session.find_device(deployment)) != target:
-        raise SoakError(f"the move of {deployment} to {target} succeeded, but it is on {device}")
+    target = devices[devices.index(session.find_device(role)) - 1]
+    session.edgectl("move", PARTS[role], f"--to={target}", session.timeout_option)
+    if (device := session.find_device(role)) != target:
+        raise SoakError(f"the move of {role} to {target} succeeded, but it is on {device}")
 
 
 def drain_leaving_data(session: Session, _: str) -> None:
@@ -127,7 +137,6 @@ def drain_leaving_data(session: Session, _: str) -> None:
     """
     home, since = session.find_device("broker"), time.monotonic()
     _drain(session, home, "--leave-data")
-    session.settle()
     missing, interim = session.find_missing(MESSAGES), session.find_device("broker")
     deadline = time.monotonic() + ALERT_TIMEOUT * session.fleet.slowdown
     session.wait(
@@ -187,13 +196,13 @@ def long_power_cut(session: Session, role: str) -> None:
     """
     stay_off = partial(_wait_for_long_outage, session)
     if role == "db":
-        session.deploy("db", failover_after=LONG_FAILOVER_AFTER)
-        session.history["db"].pop()  # a rollback must not return to it
+        session.deploy("shop", failover_after=LONG_FAILOVER_AFTER)
+        session.history["shop"].pop()  # a rollback must not return to it
         session.settle()
         takeovers.wait_for_copy(session)
         _cut_power(session, session.find_device(role), stay_off)
         session.settle()
-        session.deploy("db", failover_after=FAILOVER_AFTER)
+        session.deploy("shop", failover_after=FAILOVER_AFTER)
     elif (device := session.find_device(role)) == session.find_device("db"):
         takeovers.wait_for_copy(session)
         _lose_database_device(session, device, stay_off)
@@ -241,6 +250,7 @@ def spare_device(session: Session, event: str, device: str) -> None:
 
 def _drain(session: Session, device: str, *options: str) -> None:
     session.edgectl("node", "drain", device, "--wait", session.timeout_option, *options)
+    session.settle(drained=device)
 
 
 def _lose_database_device(session: Session, device: str, stay_off: Callable[[], None]) -> None:
@@ -314,11 +324,11 @@ class Kind:
 
 
 KINDS = {
-    "update": Kind(update, ("api", *DEPLOYMENTS), weight=4),
-    "bad-update": Kind(bad_update, ("api", "db")),
+    "update": Kind(update, ("web", *PARTS), weight=4),
+    "bad-update": Kind(bad_update, ("web", "db")),
     "rollback": Kind(rollback, ("shop", "db", "broker")),
     "scale": Kind(scale, ("3", "1")),
-    "stop-start": Kind(stop_and_start, DEPLOYMENTS),
+    "stop-start": Kind(stop_and_start, tuple(PARTS)),
     "rename": Kind(rename, tuple(NAMES)),
     "rotate-secret": Kind(rotate_secret),
     "drain": Kind(drain, DEVICES),

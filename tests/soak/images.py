@@ -1,8 +1,8 @@
-"""Builds the application's images from the Debian packages installed on this machine."""
+"""Builds the images of the shop and the soak test from this machine's Debian packages."""
 
+import os
 import re
 import shutil
-from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -10,82 +10,100 @@ from tempfile import TemporaryDirectory
 
 from edge.lab.registry import images
 from edge.lab.servers.postgresql import INSTALL_DIR
-from tests.support import postgres_image
-from tests.support.podman_box import run
+from tests.support import image_builders, postgres_image, shop_example
+from tests.support.podman_box import podman_box, run
 
-APP = Path(__file__).parent / "app"
+POSTGRES_IMAGE = "postgres:17"
+NGINX_IMAGE = "nginx:1.28"
+PYTHON_IMAGE = "python:3.13-slim"
+MOSQUITTO_IMAGE = "mosquitto:1"
+SHOP_IMAGES = (POSTGRES_IMAGE, NGINX_IMAGE, PYTHON_IMAGE)
+"""Their tags are those of the example, whichever versions Debian has."""
+COMMANDS = {
+    POSTGRES_IMAGE: ("/entrypoint",),
+    NGINX_IMAGE: ("nginx", "-e", "stderr", "-g", "daemon off;"),
+    PYTHON_IMAGE: ("python3",),
+    MOSQUITTO_IMAGE: ("mosquitto", "-c", "/etc/mosquitto.conf"),
+}
 PYTHON = "/usr/bin/python3"
-API_VERSIONS = ("1", "2", "3")
-BAD_API_VERSION = "bad"
-APPLETS = ("sh", "cat", "kill", "ls", "mv", "nc", "rm", "sleep")
+APP_VERSIONS = ("1", "2", "3")
+APPLETS = ("sh", "cat", "chown", "kill", "ls", "mkdir", "mv", "nc", "rm", "sleep")
 USER_ID = postgres_image.USER_ID
 LIST_MODULES = """
-import sys, encodings.idna
+import os, sys, encodings.idna
 sys.path.insert(0, sys.argv[1])
-import service
-del sys.modules["service"]
-for module in list(sys.modules.values()):
+own = [__import__(name[:-3]) for name in os.listdir(sys.argv[1]) if name.endswith(".py")]
+for module in set(sys.modules.values()).difference(own):
     print(getattr(module, "__file__", None) or "", getattr(module, "__cached__", None) or "")
 """
-"""Prints the files that the service imports. They are a tenth of the standard library."""
+"""Prints the files that a folder's programs import. They are a tenth of the standard library."""
+PIP = "#!/bin/sh\nexec python3 -c 'import psycopg2'\n"
+"""A lab cannot reach PyPI, so the image has Debian's psycopg2 already."""
 
 
 def push_all(registry: str, folder: Path) -> None:
-    """Push ``soak/postgres``, ``soak/mosquitto``, ``soak/nginx`` and ``soak/api:VERSION``."""
-    builders = (_push_postgres, _push_api, _push_nginx, _push_mosquitto)
+    """Push the base images below ``soak/``, and the shop's Dockerfile as ``soak/app:VERSION``."""
+    push_base_images(registry, folder, "soak", (*SHOP_IMAGES, MOSQUITTO_IMAGE))
+    with TemporaryDirectory(dir=folder) as scratch, podman_box(f"soak{os.getpid()}") as box:
+        podman = str(image_builders.podman_program(box, Path(f"/proc/{os.getpid()}/ns/net")))
+        project = shop_example.copy_project(Path(scratch, "shop"))
+        options = ("--tls-verify=false", "--network=none", f"--from={registry}/soak/{PYTHON_IMAGE}")
+        for version in (*APP_VERSIONS, shop_example.BAD_VERSION):
+            shop_example.set_version(project, version)
+            name = f"{registry}/soak/app:{version}"
+            run(podman, "build", *options, f"--tag={name}", str(project / "app"))
+            run(podman, "push", "--tls-verify=false", name)
+
+
+def push_base_images(registry: str, folder: Path, path: str, names: tuple[str, ...]) -> None:
+    """Push images as ``PATH/NAME``. Each has its stop signal in a variable, for supervise.sh."""
+    writers = {
+        POSTGRES_IMAGE: _write_postgres,
+        NGINX_IMAGE: _write_nginx,
+        PYTHON_IMAGE: _write_python,
+        MOSQUITTO_IMAGE: _write_mosquitto,
+    }
+
+    def push(name: str) -> None:
+        root = Path(scratch, name.partition(":")[0])
+        config = writers[name](root)
+        _write_system(root)
+        defaults = {"PATH": "/usr/sbin:/usr/bin:/bin", "STOP_SIGNAL": config.stop_signal[3:]}
+        config = replace(config, command=COMMANDS[name], environment=defaults | config.environment)
+        layer = images.build_layer(root, root.with_suffix(".layer"))
+        images.push_to_registry(registry, (layer,), f"{path}/{name}", config)
+
     with TemporaryDirectory(dir=folder) as scratch, ThreadPoolExecutor() as pool:
-        builds = [pool.submit(each, registry, Path(scratch, each.__name__)) for each in builders]
-        for build in builds:
-            build.result()
+        list(pool.map(push, names))
 
 
-def _push_postgres(registry: str, root: Path) -> None:
+def _write_postgres(root: Path) -> images.LabImageConfig:
     installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
     copy_with_libraries(root, [installed / "bin/pg_dump"])
-    config = postgres_image.write_root(root)
-    _push(registry, root, "postgres", config)
+    return postgres_image.write_root(root)
 
 
-def _push_api(registry: str, root: Path) -> None:
-    modules = map(Path, run(PYTHON, "-IBc", LIST_MODULES, str(APP)).split())
+def _write_python(root: Path) -> images.LabImageConfig:
+    modules = map(Path, run(PYTHON, "-IBc", LIST_MODULES, f"{shop_example.EXAMPLE}/app").split())
     copy_with_libraries(root, [Path(PYTHON), *(path for path in modules if path.exists())])
-    shutil.copy(APP / "service.py", root)
-    config = images.LabImageConfig(command=(PYTHON, "-I", "/service.py", "api"))
-    _push(registry, root, "api", config, tags=(*API_VERSIONS, BAD_API_VERSION))
+    (root / "usr/bin/pip").write_text(PIP)
+    (root / "usr/bin/pip").chmod(0o755)
+    return images.LabImageConfig()
 
 
-def _push_nginx(registry: str, root: Path) -> None:
-    nginx = find_program("nginx")
-    copy_with_libraries(root, [nginx])
-    command = (str(nginx), "-e", "stderr", "-c", "/etc/nginx.conf")
-    _push(registry, root, "nginx", images.LabImageConfig(command=command, stop_signal="SIGQUIT"))
+def _write_nginx(root: Path) -> images.LabImageConfig:
+    copy_with_libraries(root, [find_program("nginx")])
+    for name in ("etc/nginx", "var/lib", "var/cache/nginx"):
+        (root / name).mkdir(parents=True)
+    (root / "var/lib/nginx").symlink_to("../cache/nginx")  # where the official build writes
+    return images.LabImageConfig(stop_signal="SIGQUIT")
 
 
-def _push_mosquitto(registry: str, root: Path) -> None:
-    mosquitto = find_program("mosquitto")
-    copy_with_libraries(root, [mosquitto])
+def _write_mosquitto(root: Path) -> images.LabImageConfig:
+    copy_with_libraries(root, [find_program("mosquitto")])
     (root / "data").mkdir()
     shutil.chown(root / "data", USER_ID, USER_ID)
-    command = (str(mosquitto), "-c", "/etc/mosquitto.conf")
-    _push(registry, root, "mosquitto", images.LabImageConfig(command=command))
-
-
-def _push(
-    registry: str, root: Path, name: str, config: images.LabImageConfig, tags: Iterable[str] = "1"
-) -> None:
-    """Push an image whose command runs under supervise.sh, with its tag in ``/version``."""
-    _write_system(root)
-    environment = {"PATH": "/bin", **config.environment, "STOP_SIGNAL": config.stop_signal[3:]}
-    command = ("/bin/sh", "/supervise.sh", *config.command)
-    config = replace(config, command=command, environment=environment, user=str(USER_ID))
-    base = images.build_layer(root, root.with_suffix(".layer"))
-    for tag in tags:
-        top = root.with_name(f"{name}-{tag}")
-        top.mkdir()
-        (top / "version").write_text(tag)
-        run("chmod", "-R", "a+rX", str(top))
-        layers = (base, images.build_layer(top, top.with_suffix(".layer")))
-        images.push_to_registry(registry, layers, f"soak/{name}:{tag}", config)
+    return images.LabImageConfig(user=str(USER_ID))
 
 
 def _write_system(root: Path) -> None:
@@ -95,9 +113,8 @@ def _write_system(root: Path) -> None:
     for applet in APPLETS:
         if not (root / "bin" / applet).is_symlink():
             (root / "bin" / applet).symlink_to("busybox")
-    shutil.copy(APP / "supervise.sh", root)
-    (root / "etc/passwd").write_text(postgres_image.PASSWD)
-    (root / "etc/group").write_text(postgres_image.GROUP)
+    (root / "etc/passwd").write_text(f"{postgres_image.PASSWD}nginx:x:101:101::/:/bin/sh\n")
+    (root / "etc/group").write_text(f"{postgres_image.GROUP}nginx:x:101:\n")
     # Whatever the umask. PostgreSQL refuses a data folder that others can read.
     run("find", str(root), "-user", "root", "!", "-type", "l", "-exec", "chmod", "a+rX", "{}", "+")
     for name in ("tmp", "backups"):

@@ -54,6 +54,11 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
 def _deploy(session: Session) -> None:
     session.edgectl("node", "approve", *session.fleet.devices)  # or they get no copies
     session.edgectl("site", "address", session.site, session.fleet.floating_address)
+    till = session.fleet.devices[0]
+    session.edgectl("node", "label", till, "role=till")
+    session.edgectl("secret", "generate", "shop/receipt-key", f"--node={till}")
+    certificate = f"--from-file={session.clients.certificate}"
+    session.edgectl("secret", "set", "shop/tls", f"--site={session.site}", certificate)
     session.set_password("first")
     for deployment in application.DEPLOYMENTS:
         session.deploy(deployment)
@@ -80,7 +85,7 @@ def _finish(session: Session, *, has_long_outage: bool) -> None:
     if has_long_outage:
         quiet = "doctor and the alerts to go quiet"
         session.wait(lambda: checks.is_quiet(session.diagnose()), quiet, checks.QUIET_AFTER + 20)
-        runs = session.query("runs", "db/backup")
+        runs = session.query("runs", "shop/backup")
         if not any(each["outcome"] == "done" for each in runs):
             raise SoakError(f"no scheduled backup has succeeded: {runs}")
         session.audit()

@@ -73,14 +73,15 @@ class Session:
         self.change("deploy", self._manifest(deployment, settings), codes=(FAILED_ROLLOUT,))
 
     def set_password(self, password: str, *options: str) -> None:
-        """Set the database's password, then the Python service's copy of it."""
-        for name in ("db/password", "shop/password"):
-            self.edgectl("secret", "set", name, "--from-file=-", "--yes", *options, stdin=password)
+        """Set the site's database password."""
+        secret = ("shop/db-password", f"--site={self.site}", "--from-file=-")
+        self.edgectl("secret", "set", *secret, "--yes", *options, stdin=password)
 
     def find_device(self, role: str) -> str:
         """Return the device of ``db`` or ``broker``, or for ``other`` one that has neither."""
         rows = self.wait(lambda: self.query("ps"), "edgectl ps to answer")
         hosts = {row["deployment"]: row["node"] for row in rows}
+        hosts |= {row["workload"]: row["node"] for row in rows}
         if role != "other":
             return hosts[role]
         return min(self.fleet.devices, key=lambda name: name in {hosts["db"], hosts["broker"]})
@@ -131,15 +132,18 @@ class Session:
         """Return the kinds of the active alerts."""
         return tuple(alert["kind"] for alert in self.query("alerts") or ())
 
-    def settle(self) -> None:
-        """Wait until all replicas are healthy and every client has worked again."""
+    def settle(self, drained: str = "") -> None:
+        """Wait until all replicas are healthy and every client has worked again.
+
+        The till of a ``drained`` device cannot move, so it may be unscheduled.
+        """
         since, pending = time.monotonic(), []
 
         def is_settled() -> bool:
             pending[:] = self._pending_clients(since)
             # `ps` costs more than the clients. The checks need it only if they stay silent.
             if not pending or time.monotonic() - since > DIAGNOSIS_INTERVAL:
-                pending.extend(self._pending_replicas())
+                pending.extend(self._pending_replicas(drained))
             return not pending
 
         try:
@@ -182,8 +186,9 @@ class Session:
         silent = set(self.clients.names) - {e.client for e in streams if e.last_data_at > since}
         return [*pending, *(f"the stream of {client} is silent" for client in sorted(silent))]
 
-    def _pending_replicas(self) -> list[str]:
+    def _pending_replicas(self, drained: str) -> list[str]:
         rows = self.query("ps") or []
+        rows = [row for row in rows if row["node"] or row["replica"] != f"till@{drained}"]
         pending = [
             f"{row['deployment']}/{row['replica']} is {row['state']}: {row.get('reason', '')}"
             for row in rows

@@ -1,17 +1,16 @@
 """Collects the evidence of a takeover of the database, for check 1."""
 
 import json
-import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from edge.lab.servers import postgresql
 from tests.soak import checks
 from tests.soak.application import SYNC_INTERVAL
 from tests.soak.observations import ROWS, Takeover
 from tests.soak.session import Session, SoakError
+from tests.support import shop_example
 
-DATA_VOLUME_PREFIX = "db/postgres-"
+DATA_VOLUME_PREFIX = "shop/db-"
 """The beginning of the generated name of PostgreSQL's anonymous volume."""
 
 
@@ -19,7 +18,7 @@ def wait_for_copy(session: Session) -> None:
     """Wait until a standby has a recent copy of the database, which it may lack after a move."""
 
     def has_copy() -> bool:
-        ages = (e["age"] for e in _volumes(session, "copy") if e["deployment"] == "db")
+        ages = (e["age"] for e in _volumes(session, "copy") if e["deployment"] == "shop")
         limit = 2 * SYNC_INTERVAL * session.fleet.slowdown
         return any(age is not None and age < limit for age in ages)
 
@@ -86,18 +85,6 @@ def _reported_lag(session: Session) -> float:
 def _read_rows(session: Session, volume: str) -> frozenset[str]:
     """Copy a volume to this host, and let PostgreSQL recover it and list its rows."""
     with TemporaryDirectory(dir=session.fleet.folder) as scratch:
-        data, rows = Path(scratch, "data"), Path(scratch, "rows")
+        data = Path(scratch, "data")
         session.edgectl("cp", f"volume/{volume}:/", str(data))
-        data.chmod(0o700)
-        (data / "postmaster.pid").unlink(missing_ok=True)
-        options = ("--single", "-D", str(data), "--exit_on_error=on", "--fsync=off", "postgres")
-        done = subprocess.run(
-            (*postgresql.postgres_tool_command("postgres"), *options),
-            input=f"COPY orders TO '{rows}'\n",
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        if done.returncode:
-            raise SoakError(f"PostgreSQL cannot read {volume}:\n{done.stderr}")
-        return frozenset(rows.read_text().split())
+        return frozenset(shop_example.read_sales(data))
