@@ -20,12 +20,12 @@ demo:
     {{ root }} python -m edge.lab.demo
 
 # Run what CI runs: style, types, import rules, manual, unit, simulation and integration tests
-test: _compile
+test: _bytecode
     @python -m tests.everything
 
 # Otherwise all test processes of a new clone compile the same modules at the same time.
 [private]
-_compile:
+_bytecode:
     @python -m compileall -q -j 0 edge hub netmesh node tests/support
 
 # List the parts of the long suite, or run some: `./dev night failover`, `./dev night all`
