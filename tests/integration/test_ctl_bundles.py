@@ -134,3 +134,12 @@ def test_a_revision_that_never_ran_is_not_the_rollback_target(fleet):
         deploy(fleet, tag, rollout='[rollout]\nwaves = ["100%"]\n')
     status = json.loads(fleet.hub.edgectl("rollout", "status", "web", "-o", "json").stdout)
     assert (status["version"], status["fallback"]) == (5, 3)
+
+
+def test_a_bundle_brings_only_the_secret_value_of_its_site(fleet):
+    fleet.hub.edgectl("secret", "generate", "web/token", "--site", "s", "--site", "other")
+    image = deploy(fleet, "6", rollout='[secret]\ntoken = { per = "site" }\n')
+    export(fleet)
+    apply(fleet, image)
+    assert [each.version for each in fleet.device.workloads] == [6]
+    assert fleet.device.secrets.keys() == {"web/token", "web/token~s"}
