@@ -9,6 +9,7 @@ that alphabet (`HUB_IDENTITY` has a capital letter), so no device can be issued 
 import re
 from collections.abc import Collection
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Annotated, NewType
 
 from msgspec import Meta
@@ -120,6 +121,11 @@ def matches_site(patterns: Collection[str], site: str) -> bool:
     """Return whether a list of `SitePattern` includes a site; an empty list includes all."""
     if not patterns or site in patterns:
         return True
+    return _matches_wildcard(tuple(patterns), site)
+
+
+@lru_cache(maxsize=4096)  # the scheduler asks for each replica and device
+def _matches_wildcard(patterns: tuple[str, ...], site: str) -> bool:
     return any(fnmatchcase(site, pattern) for pattern in patterns if "*" in pattern)
 
 

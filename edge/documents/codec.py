@@ -52,6 +52,12 @@ def parse(payload_type: str, body: bytes) -> Document:
     return numbered_entries.unpack(document) if isinstance(document, Report) else document
 
 
+def parse_again(payload_type: str, body: bytes) -> Document:
+    """Parse a payload that `parse` has accepted before, without checking its encoding."""
+    shape = SHAPES[f"{payload_type.rpartition('.v')[0]}.v{schemas.FIRST_SCHEMA}+json"]
+    return parse(payload_type, body) if shape in TOLD else msgspec.json.decode(body, type=shape)
+
+
 def _decode(payload_type: str, body: bytes) -> Document:
     shape = SHAPES.get(payload_type) or _type_for_later_schema(payload_type)
     try:

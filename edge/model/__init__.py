@@ -563,7 +563,7 @@ class Workload(Value, frozen=True):
         That is the memory limit or, without a limit, the sum of the tmpfs and shared memory sizes.
         The size of an in-memory log is added in both cases.
         """
-        in_memory = sum(each.size for each in self.tmpfs) + self.shm_size
+        in_memory = self.shm_size + (sum(each.size for each in self.tmpfs) if self.tmpfs else 0)
         log = self.log.size if self.log and self.log.keep == "memory" else 0
         return (self.resources.memory or in_memory) + log + QEMU_MEMORY * bool(self.disk)
 

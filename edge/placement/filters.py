@@ -26,6 +26,7 @@ from edge.placement import cdi, device_files, platforms, ports, slot_kinds
 from edge.placement.views import Load, NodeView, free_memory
 from edge.units import GIB, MIB
 
+_NEWEST_SCHEMA = schemas.newest_schema()
 UNSUPPORTED_LIMIT_MESSAGES = {
     "memory": "cannot limit memory: add cgroup_enable=memory to its kernel's command "
     "line (Raspberry Pi: /boot/firmware/cmdline.txt) and reboot it",
@@ -72,7 +73,7 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
         if labels.get(key) != value:
             has = f", has {key}={labels[key]}" if key in labels else ""
             return f"needs label {key}={value}{has}"
-    if missing := substitution.missing_label(workload, labels):
+    if workload.values and (missing := substitution.missing_label(workload, labels)):
         return f"has no label {missing}, which workload {workload.name} uses"
     return None
 
@@ -98,7 +99,7 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 def _changes_only_other_values(ask: Ask, node: NodeView) -> bool:
     """Return whether a replica's workload differs only in the values of other devices."""
-    if not (ask.was and ask.was.value_tables):
+    if not (ask.was and ask.was.value_tables) or ask.was.image != ask.workload.image:
         return False
     old = substitution.workload_on_device(ask.was, node)
     return old == substitution.workload_on_device(ask.workload, node)
@@ -146,7 +147,7 @@ def _approved(_ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _supports_schema(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    if not node.schema or node.schema >= schemas.newest_schema():
+    if not node.schema or node.schema >= _NEWEST_SCHEMA:
         return None
     number, name = max(ask.needs, schemas.required_schema(ask.workload))
     if number <= node.schema:
@@ -206,12 +207,14 @@ def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
 
 def _has_cpus(ask: Ask, node: NodeView, _load: Load) -> str | None:
     cpus = ask.workload.resources.cpus
-    if not node.is_known or cpus <= node.cpus:
+    if cpus <= node.cpus or not node.is_known:
         return None
     return f"needs {cpus:g} cpus, has {node.cpus}"
 
 
 def _has_limits(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    if not node.unlimited:
+        return None
     resources = ask.workload.resources
     is_limited = {
         "memory": resources.memory > 0,
@@ -231,9 +234,9 @@ def _has_cdi_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    if not node.is_known:
-        return None
     entries = ask.workload.devices
+    if not (entries and node.is_known):
+        return None
     reasons = (device_files.reason(each, node.devices, node.device_marks) for each in entries)
     return next(filter(None, reasons), None)
 
@@ -273,8 +276,7 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 def _has_memory(ask: Ask, node: NodeView, load: Load) -> str | None:
     needs = ask.workload.reserved
-    free = free_memory(node, load)
-    if not needs or not node.is_known or needs <= free:
+    if not needs or not node.is_known or needs <= (free := free_memory(node, load)):
         return None
     return f"needs {_format_size(needs)}, has {_format_size(max(free, 0))} free"
 

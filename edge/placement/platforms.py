@@ -28,6 +28,8 @@ def compatible_architectures(architecture: str) -> tuple[str, ...]:
 def select_platform(platforms: Iterable[PlatformImage], architecture: str) -> PlatformImage | None:
     """Return the best image for an architecture, or None if none is compatible."""
     known = {each.architecture: each for each in platforms}
+    if architecture in known:
+        return known[architecture]
     compatible = compatible_architectures(architecture)
     return next((known[each] for each in compatible if each in known), None)
 

@@ -53,11 +53,20 @@ def spread_replicas(
         places[slot] = name
         for member_slot, member in colocation.colocated_replicas(ask, slot):
             loads[name].add(member_slot, member.workload)
+        if len(places) == len(slots):
+            break
         counts[name] += 1
         add_if_eligible(nodes[name])
         if sites[site]:
             heapq.heappush(queue, (site_count + 1, sites[site][0], site))
     return places
+
+
+def rank_idle_nodes(ask: Ask, nodes: Iterable[NodeView]) -> list[NodeName]:
+    """Return the devices that could run a replica if they ran nothing else, the best first."""
+    idle = Load()
+    ranks = (_rank(ask, e, idle, 0) for e in nodes if filters.reason(ask, e, idle) is None)
+    return [rank[-1] for rank in sorted(ranks)]
 
 
 def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeSortKey:

@@ -5,8 +5,9 @@ device, and is not part of the result.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Literal
 
 import msgspec
@@ -130,13 +131,13 @@ def facts_labels(facts: Facts) -> dict[str, str]:
     """
     chips = sum(device.startswith(GPIO_CHIP_PREFIX) for device in facts.devices)
     always = {
-        "arch": _label_value([facts.architecture]),
+        "arch": _label_value(facts.architecture),
         "cpus": str(facts.cpus),
         "memory_gib": str((facts.memory + GIB // 2) // GIB),
-        "model": _label_value(facts.model.split()),
+        "model": _label_value(*facts.model.split()),
     }
     optional = {
-        "serial": _label_value(facts.serial.split()),
+        "serial": _label_value(*facts.serial.split()),
         "disk_gib": str((facts.disk_total + GIB // 2) // GIB),
         "cameras": str(facts.cameras),
         "gpio_chips": str(chips),
@@ -145,7 +146,8 @@ def facts_labels(facts: Facts) -> dict[str, str]:
     return {f"{FACT_PREFIX}{key}": value for key, value in (always | present).items()}
 
 
-def _label_value(words: Iterable[str]) -> str:
+@lru_cache(maxsize=64)  # most devices have the same model
+def _label_value(*words: str) -> str:
     """Join ``words`` into a valid label value: ``Raspberry-Pi-4``."""
     text = _NOT_IN_VALUE.sub("-", "-".join(words))[:LABEL_VALUE_MAX]
     return text.strip("._-")

@@ -51,10 +51,16 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
     context = VerificationInput(
         document=document, digest=digest, signers=signers, ledger=ledger, now=now, is_held=is_held
     )
+    return apply_rules(context, data)
+
+
+def apply_rules(context: VerificationInput, data: bytes) -> Verdict:
+    """Finish `judge` for a document whose signatures and encoding have been checked."""
+    document = context.document
     if refused := _refusal(context):
         return replace(refused, kind=documents.kind_of(type(document)))
     verdict = Known if context.matches_newest_accepted else Accepted
-    return verdict(document=document, digest=digest, envelope=data, signers=signers)
+    return verdict(document=document, digest=context.digest, envelope=data, signers=context.signers)
 
 
 def _refusal(context: VerificationInput) -> Refused | None:

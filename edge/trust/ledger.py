@@ -246,6 +246,9 @@ class Ledger:
         decide who is trusted are checked, because falling back to an older version could undo a
         revocation.
         """
+        head = self.heads.get(stream)
+        if head is None or not head.digest:
+            return False
         kind, _, device = stream.partition("/")  # for voters, a site
         enrolled = self.members.get(device)
         held: dict[str, Document | None] = {
@@ -256,8 +259,7 @@ class Ledger:
             "node": self.nodes.get(device),
             "voters": self.voters.get(device),
         }
-        head = self.heads.get(stream)
-        if kind not in held or head is None or not head.digest:
+        if kind not in held:
             return False
         document = held[kind]
         return document is None or document.counter < head.counter

@@ -270,7 +270,7 @@ def _running(assignment: Assignment) -> tuple[ReplicaStatus, ...]:
 
 def _signed(document: Document, *keys: SigningKey) -> bytes:
     """Sign a document without validating it; the hub does that."""
-    kind = documents.payload_type(type(document))
+    kind = documents.type_of(document)
     return envelope.sign(kind, documents.encode(document), keys)
 
 

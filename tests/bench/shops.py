@@ -136,8 +136,8 @@ def _measure_shops(count: int, rounds: int) -> Meter:
             shops.join(stage)
             wait_until("all devices know their peers", shops.is_whole)
         first = _write_manifest(meter, registry.name, "1")
-        _time_plan(meter, "first plan", first, rounds)
-        _deploy_with_secrets(meter, first)
+        _time_plan(meter, "plan that first verifies all devices", first, 1)
+        _deploy_with_secrets(meter, first, rounds)
         _time_plan(meter, "plan of an update", _write_manifest(meter, registry.name, "2"), rounds)
         _change_value(meter, shops, _write_manifest(meter, registry.name, "1", freezer="-30"))
         with open_fleet() as opened, meter.step("deployment page", "hub"):
@@ -164,15 +164,18 @@ def _time_plan(meter: Meter, what: str, path: str, rounds: int) -> None:
         meter.note(f"{what}, output", len(lines), "lines")
 
 
-def _deploy_with_secrets(meter: Meter, path: str) -> None:
+def _deploy_with_secrets(meter: Meter, path: str, rounds: int) -> None:
     measure.wait_quiet()
-    with meter.step("secrets and first deploy", "hub", "edgectl"):
-        began = time.monotonic()
+    with meter.step("generation", "hub", "edgectl"):
         list(_edgectl("secret", "generate", "shop/db-password", "--site", "s*", "--yes"))
         list(_edgectl("secret", "generate", "shop/terminal-key", "--node", "till-*", "--yes"))
+    (generation,) = meter.values["generation, elapsed", "s"]
+    _time_plan(meter, "first plan", path, rounds)
+    with meter.step("first deploy", "hub", "edgectl"):
+        began = time.monotonic()
         for line in _edgectl("deploy", path, "--yes", "--timeout", f"{TIMEOUT:.0f}s"):
             if "revision 1 accepted" in line:
-                meter.note("secrets, elapsed", time.monotonic() - began, "s")
+                meter.note("secrets, elapsed", generation + time.monotonic() - began, "s")
 
 
 def _change_value(meter: Meter, shops: SimulatedFleet, path: str) -> None:

@@ -7,6 +7,7 @@ consistent.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 
 import msgspec
 from msgspec.structs import replace
@@ -24,7 +25,7 @@ TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"
 
 
-class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
+class FailoverInput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The state of the fleet after a deploy, as needed to predict failover."""
 
     deployment: Deployment
@@ -41,6 +42,12 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """Site → those of its `voters` that are no longer its approved devices, by ID."""
     colocated: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
+
+    @cached_property
+    def simulators(self) -> list[tuple[FailureSimulator, dict[str, list[Slot]]]]:
+        """Return a simulator for each site of the deployment, with its replicas by workload."""
+        sites = ((each, _slots_by_workload(each, self.deployment.name)) for each in _sites(self))
+        return [(FailureSimulator(site), slots) for site, slots in sites if slots]
 
 
 class Prediction(msgspec.Struct, frozen=True):
@@ -63,12 +70,9 @@ class Prediction(msgspec.Struct, frozen=True):
 def describe_failover(inputs: FailoverInput) -> tuple[Prediction, ...]:
     """Describe how each scheduled workload fails over if a device goes down."""
     placed: dict[str, list[tuple[FailureSimulator, list[Slot]]]] = {}
-    for site in _sites(inputs):
-        own = _slots_by_workload(site, inputs.deployment.name)
-        if own:
-            simulator = FailureSimulator(site)
-            for name, slots in own.items():
-                placed.setdefault(name, []).append((simulator, slots))
+    for simulator, own in inputs.simulators:
+        for name, slots in own.items():
+            placed.setdefault(name, []).append((simulator, slots))
     return tuple(
         replace(each, text=f"{workload.name}: {each.text}", workload=workload.name)
         for workload in inputs.deployment.workloads
@@ -81,9 +85,8 @@ def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     strict = {w.name for w in inputs.deployment.workloads if w.failover == "strict"}
     if not strict:
         return frozenset()
-    name = inputs.deployment.name
-    sites = _sites(inputs)
-    return frozenset(s.name for s in sites if strict & _slots_by_workload(s, name).keys())
+    hosts = {node for slot, node in inputs.places.items() if workload_of(slot) in strict}
+    return frozenset(each.site for each in inputs.nodes if each.name in hosts)
 
 
 def movable_lan_workloads(inputs: FailoverInput) -> Iterator[tuple[Workload, str]]:
@@ -96,9 +99,8 @@ def movable_lan_workloads(inputs: FailoverInput) -> Iterator[tuple[Workload, str
     ]
     if not published:
         return
-    for site in _sites(inputs):
-        slots = _slots_by_workload(site, inputs.deployment.name)
-        simulator = FailureSimulator(site)
+    for simulator, slots in inputs.simulators:
+        site = simulator.site
         for workload in (each for each in published if each.name in slots):
             first = slots[workload.name][0]
             takeovers = simulator.takeovers(site.running[first].node)

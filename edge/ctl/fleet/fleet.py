@@ -14,7 +14,7 @@ from typing import Self
 
 from msgspec import Struct, field, structs
 
-from edge import audit, documents, tls, trust
+from edge import audit, documents, tls
 from edge.api.hub import Result
 from edge.ctl.fleet import approval, bootstrap, log_tails, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -80,6 +80,7 @@ class Fleet(Struct, kw_only=True, dict=True):
         """Close the connection to the hub and save the trust store."""
         if self._connection is not None:
             self._connection.close()
+        self.store.save_signature_cache()
         if not self.store.is_saved:
             self.store.save()
         self.store.save_completion_names()
@@ -310,7 +311,7 @@ class Fleet(Struct, kw_only=True, dict=True):
         now = self.now()
         check_hub_supports_documents(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
-            _precheck(data, self.ledger, now, document)
+            _precheck(data, self.store, now, document)
         self.store.reserve_document_versions(*drafts)
         results = self.hub.submit_signed_documents(sealed)
         self.snapshot.refresh_rows()
@@ -426,12 +427,12 @@ def normalise_hub_url(url: str) -> str:
     return str(http_client.parse_address(url, port=DEFAULT_HUB_PORT))
 
 
-def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
+def _precheck(data: bytes, store: trust_store.TrustStore, now: float, document: Document) -> None:
     """Verify a newly signed document as the hub and devices will; raise if they would reject it."""
-    if ledger.is_hidden(document.stream):
+    if store.ledger.is_hidden(document.stream):
         problem = f"cannot sign {document.stream}: the hub lacks its newest version"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")
-    verdict = trust.judge(data, ledger, now)
+    verdict = store.signatures.verify(data, store.ledger, now)
     if isinstance(verdict, Refused):
         subject = document.stream or documents.kind_of(type(document))
         raise TrustError(verdict.reason, f"cannot sign {subject}: {verdict.problem}")

@@ -16,6 +16,7 @@ from msgspec import Struct, field
 
 from edge import decoding, documents, envelope, files, trust
 from edge.ctl.home import contexts
+from edge.ctl.home.signature_cache import SignatureCache
 from edge.documents import Document, Member, Node
 from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
@@ -27,6 +28,7 @@ TRUST_CHAIN_FILE = "trust.jsonl"
 DOCUMENT_VERSIONS_FILE = "heads.json"
 COMPLETION_NAMES_FILE = "names.json"
 RELEASES_FILE = "releases.json"
+SIGNATURES_FILE = "signatures.json"
 LOCK_FILE = "memory.lock"
 MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the largest kind
 MAX_VERSIONS_FILE_BYTES = 256 * MIB  # bytes; some million streams
@@ -70,6 +72,7 @@ class TrustStore(Struct, kw_only=True):
     ledger: Ledger
     chain: list[bytes] = field(default_factory=list)
     """Every signed version of the fleet's list of trusted keys, oldest first."""
+    signatures: SignatureCache = field(default_factory=SignatureCache)
     is_chain_saved: bool = True
     is_saved: bool = True
     """Whether the store has no unsaved changes."""
@@ -88,7 +91,7 @@ class TrustStore(Struct, kw_only=True):
 
         The hub accepted the document earlier, so admission rules that may have changed are skipped.
         """
-        verdict = trust.judge(data, self.ledger, now, is_held=True)
+        verdict = self.signatures.verify(data, self.ledger, now, is_held=True)
         if isinstance(verdict, Refused):
             return verdict
         document = verdict.document
@@ -164,10 +167,16 @@ class TrustStore(Struct, kw_only=True):
             with suppress(OSError):  # a full disk must not fail the command
                 (self.folder / COMPLETION_NAMES_FILE).write_bytes(msgspec.json.encode(after))
 
+    def save_signature_cache(self) -> None:
+        """Save the cache if it has grown. It is optional, so a full disk fails no command."""
+        if self.signatures.is_worth_saving:
+            with suppress(StoreError), contexts.hold_file_lock(self.folder / LOCK_FILE):
+                files.write(self.folder / SIGNATURES_FILE, self.signatures.take_unsaved())
+
     def documents_missing_from_hub(self, prefix: str) -> tuple[str, ...]:
         """Return the names of signed documents that the hub once served but now omits."""
-        seen = {each for each in self.ledger.heads if each.startswith(prefix)}
-        return tuple(sorted(seen - self.served))
+        absent = self.ledger.heads.keys() - self.served
+        return tuple(sorted(each for each in absent if each.startswith(prefix)))
 
     def save(self) -> None:
         """Write the trust store durably, keeping newer versions saved by another command."""
@@ -217,9 +226,18 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
         folder=folder,
         ledger=ledger,
         chain=chain,
+        signatures=_load_signature_cache(folder),
         signed=stored.signed,
         first_seen=stored.first_seen,
     )
+
+
+def _load_signature_cache(folder: Path) -> SignatureCache:
+    try:
+        content = files.read(folder / SIGNATURES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
+    except StoreError:
+        content = None
+    return SignatureCache(content or b"")
 
 
 def require_verified_document(verdict: Accepted | Known | Refused, subject: str) -> None:

@@ -102,6 +102,8 @@ class SecretDistributor(Struct, kw_only=True):
         """Predict which secrets a deploy would encrypt for which devices, without decrypting."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing = self._existing(deployment)
+        if self._is_delivered_everywhere(deployment, existing):  # choosing recipients is slow
+            return changes
         scope = deployment.scope
         new = set()
         for name, needed in self._recipients(changes, deployment, existing).items():
@@ -113,6 +115,21 @@ class SecretDistributor(Struct, kw_only=True):
         if new:
             changes.notes.append(f"will ask you to approve {join_truncated(sorted(new))}")
         return changes
+
+    def _is_delivered_everywhere(self, deployment: Deployment, existing: set[str]) -> bool:
+        """Return whether each device that may run a workload is approved, and has its values."""
+        used = {f"{deployment.name}/{each}" for each in recipients.secret_names(deployment)}
+        if self.given or used != set(map(secret_values.secret_of, existing)):
+            return False
+        stored = self._fleet.ledger.secrets
+        for device in self.holders.members.values():
+            allowed = (e for e in deployment.workloads if recipients.may_run_workload(e, device))
+            names = secret_values.needed_values(deployment.name, allowed, device.site, device.name)
+            if not all(name in existing and device.id in stored.get(name, ()) for name in names):
+                return False
+            if names and self.holders.needs_approval(device, deployment.scope):
+                return False
+        return True
 
     def seal_values(
         self, values: Sequence[PlainSecret], deployment: Deployment | None

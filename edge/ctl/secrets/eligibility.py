@@ -55,6 +55,8 @@ class SecretEligibility(Struct, kw_only=True):
     """Whether the user declined the approval prompt, so that no new device gets a secret."""
     allowed: dict[str, dict[str, EnrolledDevice]] = field(default_factory=dict)
     """Cache: permission scope → devices that may get its secrets. Each prompt clears it."""
+    _choices: dict[str, tuple[object, tuple[EnrolledDevice, ...]]] = field(default_factory=dict)
+    """Cache: secret name → the input and the result of the last choice of its recipients."""
 
     def prompt_for_recipients(self, deployment: Deployment, names: Iterable[str]) -> None:
         """Ask the user to approve new devices that would get these values (short names)."""
@@ -137,9 +139,14 @@ class SecretEligibility(Struct, kw_only=True):
             nodes=tuple(view for view in self.placement.nodes if view.name in names),
             current=self.placement.current,
         )
+        inputs = (deployment, candidates, self.rows)
+        if name in self._choices and self._choices[name][0] == inputs:
+            return self._choices[name][1]
         chosen: set[str] = {*recipients.choose_recipients(deployment, name, candidates)}
         chosen |= names & self._consumers(deployment, name)
-        return tuple(self.members[node] for node in sorted(chosen))
+        devices = tuple(self.members[node] for node in sorted(chosen))
+        self._choices[name] = (inputs, devices)
+        return devices
 
     def devices_denied_secret(
         self, deployment: Deployment, name: str, holders: Iterable[EnrolledDevice]

@@ -21,10 +21,10 @@ from msgspec.structs import replace
 
 from edge import placement, replicated_data, secret_values
 from edge.ctl.fleet.approval import EnrolledDevice
-from edge.documents import Deployment
+from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, deployment_of, workload_of
-from edge.placement import Held, NodeView, Placement, colocation, replica_counts, slot_kinds
+from edge.placement import Held, NodeView, Placement, colocation, replica_counts, slot_kinds, spread
 
 
 class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
@@ -223,6 +223,14 @@ def _first_placed(
 
     Ports and memory in use are ignored, because a standby is needed only later.
     """
+    if count <= 0 or not nodes:
+        return set()
+    if workload.every:  # called for each site, where running the whole scheduler is too slow
+        newest = schemas.newest_schema()
+        has_old = any(0 < each.schema < newest for each in nodes)
+        needs = schemas.required_schema(deployment) if has_old else (schemas.FIRST_SCHEMA, "")
+        ask = colocation.ask(deployment, workload, needs)
+        return set(spread.rank_idle_nodes(ask, (each for each in nodes if each.site))[:count])
     chosen: set[NodeName] = set()
     group = colocation.colocated_workloads(deployment, workload)
     each_once = tuple(replace(each, replicas=1) for each in group)

@@ -124,3 +124,8 @@ def test_colocated_workloads_share_their_standbys():
     requested = a.deployment("shop", workloads=(db, web), together=True)
     fast = [view(name, labels={"disk": "ssd"}) for name in ("n5", "n6")]
     assert chosen(requested, *FOUR, *fast) == ("n5", "n6")
+
+
+def test_an_older_device_is_a_standby_of_a_per_site_workload_that_it_can_read():
+    old = [view(name, schema=11) for name in ("n1", "n2")]
+    assert chosen(deployment(every="site", replicas=0), *old) == ("n1", "n2")

@@ -1,0 +1,67 @@
+"""Remembers which documents have valid signatures and a canonical encoding.
+
+Checking those takes most of a command's time in a large fleet, and depends only on a document's
+bytes. Who may sign it, its version and its expiry are checked every time.
+"""
+
+import hashlib
+
+import msgspec
+
+from edge import __version__, decoding, envelope, trust
+from edge.documents import codec
+from edge.trust import Ledger, Refused, Verdict
+from edge.trust.judge import apply_rules
+from edge.trust.rule_input import VerificationInput
+
+MIN_UNSAVED_ENTRIES = 100  # fewer are checked faster than the file is written
+_HASH_PREFIX = f"{__version__}\n".encode()  # another release may check an encoding differently
+
+
+class SignatureCache:
+    """The hash of the last accepted envelope of each document, if all its signatures are valid."""
+
+    def __init__(self, content: bytes = b"") -> None:
+        """Load the result of `take_unsaved`; damaged content counts as empty."""
+        self._by_stream = decoding.try_decode(content, dict[str, str]) or {}
+        self._hashes = set(self._by_stream.values())
+        self._unsaved = 0
+
+    def verify(self, data: bytes, ledger: Ledger, now: float, *, is_held: bool = False) -> Verdict:
+        """Return the same verdict as `edge.trust.judge`."""
+        key = hashlib.sha256(_HASH_PREFIX + data).hexdigest()
+        if key not in self._hashes:
+            verdict = trust.judge(data, ledger, now, is_held=is_held)
+            if not isinstance(verdict, Refused) and verdict.signers == _signers(_decode(data)):
+                self._by_stream[verdict.document.stream] = key
+                self._hashes.add(key)
+                self._unsaved += 1
+            return verdict
+        sealed = _decode(data)
+        body = sealed.body
+        context = VerificationInput(
+            document=codec.parse_again(sealed.payload_type, body),
+            digest=envelope.digest(sealed.payload_type, body),
+            signers=_signers(sealed),
+            ledger=ledger,
+            now=now,
+            is_held=is_held,
+        )
+        return apply_rules(context, data)
+
+    @property
+    def is_worth_saving(self) -> bool:
+        return self._unsaved >= MIN_UNSAVED_ENTRIES
+
+    def take_unsaved(self) -> bytes:
+        """Return the content of the cache's file, and count it as saved."""
+        self._unsaved = 0
+        return msgspec.json.encode(self._by_stream)
+
+
+def _decode(data: bytes) -> envelope.Envelope:
+    return msgspec.json.decode(data, type=envelope.Envelope)
+
+
+def _signers(sealed: envelope.Envelope) -> frozenset[str]:
+    return frozenset([each.keyid for each in sealed.signatures])
