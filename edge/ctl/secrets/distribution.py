@@ -119,7 +119,10 @@ class SecretDistributor(Struct, kw_only=True):
     def _is_delivered_everywhere(self, deployment: Deployment, existing: set[str]) -> bool:
         """Return whether each device that may run a workload is approved, and has its values."""
         used = {f"{deployment.name}/{each}" for each in recipients.secret_names(deployment)}
-        if self.given or used != set(map(secret_values.secret_of, existing)):
+        if self.given or self.handed_over or used != set(map(secret_values.secret_of, existing)):
+            return False
+        hosts = {row.node for row in self.holders.rows.replicas if row.node}
+        if self.holders.untrusted or not hosts <= self.holders.members.keys():
             return False
         stored = self._fleet.ledger.secrets
         for device in self.holders.members.values():
