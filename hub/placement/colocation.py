@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
-from edge.names import NodeName, Slot, deployment_of
+from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import colocation, volumes
 from hub.placement import moves
 
@@ -27,17 +27,21 @@ def keep_colocated_together(
     """Return the device for each replica, keeping each co-located group on one device.
 
     A replica that stays on its ``current`` device keeps the rest of its group there. One with
-    replicated data has priority.
+    replicated data has priority, also if a change of ``every`` gives it a new ID.
     """
     result = dict(places)
-    for slots in _groups(deployments, places):
-        if len({places[slot] for slot in slots}) > 1:
-            staying = [s for s in slots if places[s] == current.get(s)] or slots
-            specs = {slot: moves.find_replica_spec(deployments, slot) for slot in staying}
-            replicated = [slot for slot, spec in specs.items() if spec and spec[1].replicate]
-            nodes = Counter(places[slot] for slot in replicated or staying)
-            node = max(nodes, key=lambda name: (nodes[name], name))
-            result.update(dict.fromkeys(slots, node))
+    split = [e for e in _groups(deployments, places) if len({places[slot] for slot in e}) > 1]
+    if not split:
+        return result
+    present = {(deployment_of(slot), workload_of(slot), node) for slot, node in current.items()}
+    for slots in split:
+        staying = [s for s in slots if places[s] == current.get(s)] or slots
+        local = [s for s in slots if (deployment_of(s), workload_of(s), places[s]) in present]
+        specs = {slot: moves.find_replica_spec(deployments, slot) for slot in (*staying, *local)}
+        replicated = [slot for slot, spec in specs.items() if spec and spec[1].replicate]
+        nodes = Counter(places[slot] for slot in replicated or staying)
+        node = max(nodes, key=lambda name: (nodes[name], name))
+        result.update(dict.fromkeys(slots, node))
     return result
 
 

@@ -38,6 +38,14 @@ def test_detects_two_overlapping_strict_replicas() -> None:
     assert found == f"{who} for 0.100 s from 10.000 s"
 
 
+def test_detects_a_strict_group_on_two_devices() -> None:
+    workloads = tuple(fake_workload(name, "strict", 1) for name in ("rec", "web"))
+    runs = [run("n1", 1, 0.0, 10.1), replace(run("n2", 2, 10.0, None), slot="rec/web.1")]
+    for together in (True, False):
+        revision, _ = fleet.signed_deployment("rec", workloads, together=together)
+        assert bool(invariants.find_split_groups(runs, {("rec", 1): revision}, 20.0)) == together
+
+
 def test_a_takeover_is_not_an_overlap() -> None:
     assert split_brains([run("n1", 1, 0.0, 10.0), run("n2", 2, 10.0, None)]) == []
 

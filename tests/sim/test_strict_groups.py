@@ -83,3 +83,13 @@ def test_group_with_a_new_member_moves_to_another_site_as_a_whole(world) -> None
     assert deploy(world, GROUP | {"cache": STRICT}, together=True, sites=["b"]) == ExitCode.OK
     assert group_device(world, 3) == "n3"
     assert max(e.ended_at for e in before) < min(e.began_at for e in running(world))
+
+
+def test_new_group_forms_at_the_data_of_a_member_whose_id_changes(world) -> None:
+    db = STRICT | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    assert deploy(world, {"db": db | {"every": "site"}, "web": STRICT}) == ExitCode.OK
+    before = {each.slot: each.node for each in running(world.run_for(15))}
+    assert before["shop/db~a"] != before["shop/web.1"]
+    rollout = ROLLOUT | {"strategy": "canary"}
+    assert deploy(world, GROUP | {"db": db}, together=True, rollout=rollout) == ExitCode.OK
+    assert group_device(world.run_for(15), 2) == before["shop/db~a"]
