@@ -34,7 +34,15 @@ from edge.model import (
     Volume,
     Workload,
 )
-from edge.names import DeploymentName, Slot, WorkloadName, deployment_of, replica_of
+from edge.names import (
+    SLOT,
+    DeploymentName,
+    Slot,
+    WorkloadName,
+    deployment_of,
+    is_numbered_at_site,
+    replica_of,
+)
 from edge.placement import platforms
 from edge.rollout import replacement
 from node.containers import log_config, secret_mounts, vm_spec
@@ -48,6 +56,8 @@ from node.device.passthrough import ResolvedDevices
 TUTTI_PREFIX = "tutti"
 FLEET_LABEL = f"{TUTTI_PREFIX}.fleet"
 REPLICA_ID_LABEL = f"{TUTTI_PREFIX}.slot"
+NUMBERED_ID_LABEL = f"{TUTTI_PREFIX}.numbered-slot"
+"""Holds an ID such as ``shop/web~a.2``, which would crash release 0.3.0 in `REPLICA_ID_LABEL`."""
 DEPLOYMENT_LABEL = f"{TUTTI_PREFIX}.deployment"
 WORKLOAD_LABEL = f"{TUTTI_PREFIX}.workload"
 REVISION_LABEL = f"{TUTTI_PREFIX}.revision"
@@ -164,6 +174,21 @@ def spec_digest(replica: Replica, host: HostSettings) -> str:
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
 
 
+def replica_id_labels(slot: str) -> dict[str, str]:
+    """Return the labels that name a container's replica."""
+    if is_numbered_at_site(slot):
+        return {REPLICA_ID_LABEL: slot.partition(".")[0], NUMBERED_ID_LABEL: slot}
+    return {REPLICA_ID_LABEL: slot}
+
+
+def read_replica_id(labels: Mapping[str, str]) -> Slot:
+    """Undo `replica_id_labels`. A label inherited from the image cannot name another workload."""
+    slot = labels.get(REPLICA_ID_LABEL, "")
+    numbered = labels.get(NUMBERED_ID_LABEL, "")
+    is_valid = numbered.startswith(f"{slot}.") and SLOT.fullmatch(numbered)
+    return Slot(numbered if is_valid else slot)
+
+
 def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels | None:
     """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
@@ -173,7 +198,7 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels
     if not (version.isdecimal() and term.isdecimal() and labels.get(REPLICA_ID_LABEL)):
         return None
     return ContainerLabels(
-        slot=Slot(labels[REPLICA_ID_LABEL]),
+        slot=read_replica_id(labels),
         deployment=DeploymentName(labels.get(DEPLOYMENT_LABEL, "")),
         workload=WorkloadName(labels.get(WORKLOAD_LABEL, "")),
         version=int(version),
@@ -288,7 +313,7 @@ def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
     run = {JOB_RUN_LABEL: attempt.run, JOB_ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
     return run | {
         FLEET_LABEL: host.fleet,
-        REPLICA_ID_LABEL: replica.slot,
+        **replica_id_labels(replica.slot),
         DEPLOYMENT_LABEL: replica.deployment,
         WORKLOAD_LABEL: replica.workload.name,
         REVISION_LABEL: str(replica.version),

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edge.errors import RuntimeFailure
 from edge.image_volumes import normalize_volume_path, unmounted_volume_paths
 from node.containers import container_spec, podman_api, stored_volumes, volume_store
-from node.containers.container_spec import FLEET_LABEL, REPLICA_ID_LABEL
+from node.containers.container_spec import FLEET_LABEL, read_replica_id, replica_id_labels
 from node.containers.podman_api import PodmanApi
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import SiblingContainer
@@ -223,10 +223,11 @@ class ImageVolumeMounts:
     def _containers(self, slot: str) -> list[str]:
         """Return the IDs of a replica's containers, oldest first."""
         filters = msgspec.json.decode(podman_api.LIST_CONTAINERS_REQUEST.query["filters"])
-        filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{REPLICA_ID_LABEL}={slot}"]
+        labels = {FLEET_LABEL: self._fleet, **replica_id_labels(slot)}
+        filters["label"] = [f"{key}={value}" for key, value in labels.items()]
         encoded = msgspec.json.encode(filters).decode()
         listed = self._api.get("/containers/json", all="true", filters=encoded) or ()
-        ours = [e for e in listed if e["Labels"].get(REPLICA_ID_LABEL) == slot]
+        ours = [e for e in listed if read_replica_id(e["Labels"]) == slot]
         return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
 
     def _inspect(self, container: str) -> _Inspected | None:

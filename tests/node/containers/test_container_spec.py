@@ -310,3 +310,10 @@ def test_metrics_socket_is_mounted_only_with_telemetry():
     assert slots["/run/tutti"] == "/var/lib/tutti-node/published/web/web"
     plain = container_spec.build_podman_spec(a_replica(), host)
     assert "/run/tutti" not in {each["Destination"] for each in plain["mounts"]}
+
+
+@pytest.mark.parametrize("slot", ["shop/web~a", "shop/web~a.2"])
+def test_the_number_at_a_site_is_in_a_label_that_old_releases_ignore(slot):
+    labels = container_spec.replica_id_labels(slot)
+    assert labels[container_spec.REPLICA_ID_LABEL] == "shop/web~a"
+    assert container_spec.read_replica_id(labels) == slot
