@@ -27,7 +27,8 @@ set -e
 rules=$(nft list ruleset)
 echo firewall_lines $(echo "$rules" | tr , '\\n' | wc -l)
 echo interfaces $(ip -o link | wc -l)
-slots=$(podman ps -a --format 'slot={{index .Labels "tutti.slot"}}')
+labels='{{index .Labels "tutti.slot"}}{{index .Labels "tutti.numbered-slot"}}'
+slots=$(podman ps -a --format "slot=$labels")
 echo containers $(echo $slots | wc -w)
 echo duplicate_containers $(($(echo $slots | wc -w) - $(echo "$slots" | sort -u | wc -w)))
 volumes=$(podman volume ls -q)
