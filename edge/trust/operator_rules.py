@@ -22,6 +22,7 @@ from edge.documents import (
     Upgrade,
     Voters,
     Voucher,
+    schemas,
 )
 from edge.model import Workload
 from edge.names import deployment_of, is_label
@@ -153,6 +154,9 @@ def verify_upgrade(context: VerificationInput) -> Refused | None:
     """Verify an upgrade: it needs a fleet-wide operator, because it runs code as root."""
     if problem := _upgrade_problem(cast("Upgrade", context.document)):
         return Refused(reason="malformed", problem=problem)
+    if schemas.required_schema(context.document)[0] >= schemas.SITE_SCHEMA:
+        # The oldest device must be able to read the order that upgrades it.
+        return Refused(reason="malformed", problem="an upgrade cannot have waves of sites")
     problem = "only a fleet-wide operator may upgrade devices"
     return authority.authorise_document(context, authority.is_fleet_wide_scope, problem)
 

@@ -60,7 +60,7 @@ def numbered(shape: type[Struct], floor: int) -> Iterator[tuple[str, int]]:
 
 def new_in(mark: SchemaFeature) -> tuple[object, ...]:
     """What is new in an older field; nothing true where all of it is."""
-    return (*mark.values, mark.length, mark.text, mark.old_prefix)
+    return (*mark.values, mark.length, mark.text, mark.old_prefix, mark.when and mark.name)
 
 
 def today() -> dict[str, int]:

@@ -32,6 +32,7 @@ def test_the_defaults():
         'strategy = "canary"',
         'order = "auto"',
         'group_by = "site"',
+        'waves_by = "site"',
         'keep_for = "1h"',
         "max_unavailable = 0",
         'healthy_for = "20m"',

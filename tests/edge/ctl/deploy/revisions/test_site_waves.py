@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff, rollout_status
+from edge import manifest, revision_diff, rollout_status, trust
 from edge.ctl.apply import export
 from edge.ctl.deploy.revisions import undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
@@ -137,3 +137,10 @@ def test_hub_and_devices_open_the_window_for_a_whole_site_at_once():
         assert state.earliest_update_time(replica) == start
         assert check_update(revision, early, node, is_running=True)
         assert not check_update(revision, due, node, is_running=True)
+
+
+def test_an_upgrade_cannot_have_waves_of_sites():
+    ledger = a.ledger_of([a.signed(a.trusted())])
+    assert isinstance(trust.judge(a.signed(a.upgrade()), ledger, a.NOW), trust.Accepted)
+    order = a.signed(a.upgrade(rollout=signed().rollout))
+    assert isinstance(trust.judge(order, ledger, a.NOW), trust.Refused)
