@@ -41,6 +41,7 @@ TOP_LEVEL_KEYS = {
     "secrets": "write `secrets` in a workload, or [secret] for a value per site or device",
     "sites": "",
     "values": "",
+    "every": "write it in each workload",
     "replicate": "write it in a workload; with `together` it covers all of them",
     "version": "revisions are numbered automatically; remove this key",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",

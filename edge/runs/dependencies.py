@@ -236,7 +236,7 @@ def _site_problem(workload: Workload, needed: Workload) -> str:
     if workload.run and needed.run:
         return f"{problem}, and jobs pass their outputs as local files; {colocate}"
     if needed.every != "site":
-        return f'{problem}; write every = "site" in [workload.{needed.name}], or {colocate}'
+        return f'{problem}; give {needed.name} every = "site", or {colocate}'
     # A pattern that matches the text of another pattern also matches all of that one's sites.
     if not all(matches_site(needed.sites, each) for each in workload.sites or ("*",)):
         return "it does not run at all the sites of this workload; give both the same `sites`"

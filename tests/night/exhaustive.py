@@ -55,13 +55,13 @@ EXHAUSTIVE_PARTS = {
         (*FAILOVER, "edge/sim", "edge/placement", "hub/placement"),
     ),
     "sim-strict-1": Part(
-        20, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+        30, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
     ),
     "sim-strict-2": Part(
-        20, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+        30, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
     ),
     "sim-strict-3": Part(
-        20, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
+        30, "the same with other seeds", ("sim-strict 1000",), (*FAILOVER, "node/lease")
     ),
     "sim-jobs": Part(
         20, "simulated jobs", ("sim-jobs 1000",), ("node/runs", "node/lease", "edge/runs")

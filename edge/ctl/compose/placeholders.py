@@ -1,4 +1,4 @@
-"""The ``@{key}`` placeholders of a Compose file with ``values``. Any other ``@{`` is literal."""
+"""The ``@{key}`` placeholders of a Compose file. Any other ``@{`` is literal."""
 
 import re
 from collections.abc import Collection
@@ -10,16 +10,20 @@ PLACEHOLDER_IN_SECRET = (
     "values are not inserted into secrets; use a secret with `per`, or list the variable under"  # noqa: S105
     " `public` in the top-level `x-edge`"
 )
+BUILT_IN_KEYS = frozenset({SITE_LABEL, NODE_LABEL})
 _OPENING = re.compile(r"@\{(?:([^{}\n]*)\})?")
 
 
 def placeholder_keys(top: YamlCursor) -> frozenset[str]:
-    """Return the keys that ``environment`` may use as placeholders; none without ``values``."""
+    """Return the keys that ``environment`` may use as placeholders.
+
+    There are none without ``values`` or ``sites``, so that older files keep their meaning.
+    """
     values = top.get("x-edge", "values")
     if values is None:
-        return frozenset()
+        return frozenset() if top.get("x-edge", "sites") is None else BUILT_IN_KEYS
     leaves = (each for each in values.walk_descendants(MAX_COPIED_YAML_NODES) if each.is_scalar)
-    return frozenset({SITE_LABEL, NODE_LABEL, *(str(each.path[-1]) for each in leaves)})
+    return BUILT_IN_KEYS.union(str(each.path[-1]) for each in leaves)
 
 
 def to_template(text: str, keys: Collection[str]) -> str:

@@ -69,6 +69,8 @@ def format_results(results: Sequence[ReplicaRun]) -> str:
         problems = (each for each in results if each.outcome != "done")
         shown = sorted(problems, key=lambda e: e.outcome == "not-started")[:RESULTS_SHOWN_MAX]
         totals += "; `edgectl runs` lists the finished runs"
+    if any(each.output for each in results):
+        totals += "; with `-o json`, this command also prints their output"
     if not shown:
         return totals
     rows = (

@@ -43,6 +43,9 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
             yield SecretSource(name=secret, text=text, at=at)
         else:
             yield ManifestField(("env", name), placeholders.to_template(text, keys), at)
+            if placeholders.has_placeholder(text, placeholders.BUILT_IN_KEYS - keys):
+                advice = "to replace it, write `values: {}` under the top-level `x-edge`"
+                yield Notice(f"the placeholder in {name} stays as written; {advice}", at)
 
 
 def read_variables(

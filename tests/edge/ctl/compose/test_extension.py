@@ -108,6 +108,14 @@ def test_a_value_keeps_its_spelling_and_other_placeholders_stay_literal(text):
     assert substitution.workload_on_device(web, DEVICES[7]).env == {"A": text + " shop-7 @{other}"}
 
 
+@pytest.mark.parametrize(
+    ("top", "text"), [("sites: [shop-*]", "shop-7"), ("values: {}", "shop-7"), ("", "@{site}")]
+)
+def test_the_site_is_inserted_except_in_files_that_older_releases_accept(top, text):
+    web = deployment(top=top, settings="environment: ['A=@{site}']").workloads[1]
+    assert substitution.workload_on_device(web, DEVICES[7]).env == {"A": text}
+
+
 def test_values_may_name_more_sites_than_other_tables_have_entries():
     sites = ", ".join(f"shop-{n}: {{ k: {n} }}" for n in range(500))
     web = deployment(top=f"values: {{ site: {{ {sites} }} }}", web="env: { A: '@{k}' }").workloads[
