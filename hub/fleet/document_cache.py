@@ -106,7 +106,7 @@ class DocumentCache(Struct):
                     counter=(number,),
                     digest=revision.digest,
                     envelope=revision.envelope,
-                    schema=schemas.required_schema(revision.document)[0],
+                    schema=revision.schema,
                 )
 
     def trust_documents_after(self, version: int) -> tuple[CachedDocument, ...]:

@@ -5,9 +5,10 @@ It keeps the same revisions as the database (`obsolete_revisions`).
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import pairwise
 
-from edge.documents import Deployment, Tombstone, kinds
+from edge.documents import Deployment, Tombstone, kinds, schemas
 
 HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
 """Revisions kept per deployment, including deletion records."""
@@ -17,13 +18,18 @@ RevisionSet = frozenset[tuple[str, int]]
 """Pairs of a deployment's name and a revision number."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class SignedRevision:
     """One signed revision of a deployment: its specification, or the record of its deletion."""
 
     document: Deployment | Tombstone
     envelope: bytes = field(repr=False)
     digest: str
+
+    @cached_property
+    def schema(self) -> int:
+        """Return the schema version needed to read it, which each device's messages ask for."""
+        return schemas.required_schema(self.document)[0]
 
 
 @dataclass(slots=True)
