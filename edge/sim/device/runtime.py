@@ -60,6 +60,8 @@ class ContainerRun:
     node: str
     term: int
     version: int
+    started_in: int = 0
+    """The replica's revision at the start. An unchanged container may be from another one."""
     is_strict: bool
     began_at: float
     ended_at: float | None = None
@@ -153,7 +155,7 @@ class SimRuntime:
                 container = self._require(action.container)
                 now = self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
-                begin = partial(self._started, container, term, now)
+                begin = partial(self._started, container, term, action.version, now)
                 self._later(self.rng.uniform(*CONTAINER_START_SECONDS), begin, done)
                 return
             case actions.Stop() if action.container in self.running:
@@ -344,7 +346,7 @@ class SimRuntime:
         if replica.is_at_most_once:
             self.strict.add(create.container)
 
-    def _started(self, container: Container, term: int, begun_at: float) -> None:
+    def _started(self, container: Container, term: int, revision: int, begun_at: float) -> None:
         if self.created.get(container.id) is not container:
             return  # removed meanwhile, or already started
         run = ContainerRun(
@@ -352,6 +354,7 @@ class SimRuntime:
             node=self.host.node,
             term=term,
             version=container.version,
+            started_in=revision,
             is_strict=container.id in self.strict,
             began_at=self.kernel.now,
             ready_at=self.kernel.now + self.rng.uniform(*CONTAINER_READY_SECONDS),

@@ -38,6 +38,19 @@ def current_problems() -> tuple[Problem, ...]:
         return health.find_problems(health_rows.collect_rows(fleet))
 
 
+def stalled_rollouts(gaps: Iterable[Gap]) -> dict[str, str]:
+    """Return the feasible rollouts that have paused although nothing failed, with the reason."""
+    interrupted = {Cause.ROLLOUT_HALTED, Cause.JOB_INTERRUPTED}
+    feasible = {each.subject for each in gaps if each.causes <= interrupted}
+    if not feasible:
+        return {}
+    with open_fleet() as fleet:
+        rows = health_rows.collect_rows(fleet)
+    feasible -= {row.name for row in rows.rollouts if any(each.bad for each in row.units)}
+    stalled = (each for each in health.find_problems(rows) if each.kind is Kind.ROLLOUT_STALLED)
+    return {e.subject.deployment: e.summary for e in stalled if e.subject.deployment in feasible}
+
+
 def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterator[str]:
     """Yield the gaps that are feasible, or for which the deployment has no matching problem."""
     for gap in gaps:

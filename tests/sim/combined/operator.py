@@ -69,9 +69,12 @@ class RandomOperator:
             if newest.rollout is None or not newest.fallback or "abort" in actions:
                 continue
             if actions[-1:] == ["pause"]:
-                self._run("", f"rollout resume {name}")
+                self.resume_rollout(name)
             elif newest.rollout.strategy == "blue-green" and "promote" not in actions:
                 self._run("", f"rollout promote {name}")
+
+    def resume_rollout(self, name: str) -> None:
+        self._run("", f"rollout resume {name}")
 
     def retry(self, gaps: Iterable[Gap]) -> None:
         """Repeat what a fault has interrupted, as the manual advises."""

@@ -70,6 +70,8 @@ class CombinedRun:
             try:
                 self._play_steps()
                 gaps, unexplained = self._settle()
+                if not unexplained:
+                    gaps, unexplained = self._resume_stalled_rollouts(gaps)
                 if gaps and not unexplained:
                     self.operator.retry(gaps)
                     gaps, unexplained = self._settle()
@@ -111,6 +113,17 @@ class CombinedRun:
 
     def _advance(self, seconds: float) -> None:
         self.simulation.run(self.facts.now + seconds)
+
+    def _resume_stalled_rollouts(self, gaps: list[Gap]) -> tuple[list[Gap], list[str]]:
+        """Report the rollouts that stall again without a fault, before a retry replaces them."""
+        stalled = diagnosis.stalled_rollouts(gaps)
+        if not stalled:
+            return gaps, []
+        for name in stalled:
+            self.operator.resume_rollout(name)
+        gaps, unexplained = self._settle()
+        again = diagnosis.stalled_rollouts(each for each in gaps if each.subject in stalled)
+        return gaps, [*unexplained, *(f"deadlock: {each}" for each in again.values())]
 
     def _settle(self) -> tuple[list[Gap], list[str]]:
         """Run until two checks in a row pass. Return the gaps, and the violations among them."""

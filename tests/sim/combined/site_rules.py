@@ -11,7 +11,7 @@ from tests.sim.combined.facts import Facts, signed_at
 
 def find_violations(facts: Facts) -> Iterator[str]:
     for run in facts.simulation.container_runs:
-        started = f"{run.slot} of revision {run.version} on {run.node} at {run.began_at:.1f} s"
+        started = f"{run.slot} of revision {run.started_in} on {run.node} at {run.began_at:.1f} s"
         yield from (f"{started} {each}" for each in _check_start(facts, run))
     for name, copies in facts.secrets.items():
         target = name.replace("@", "~").partition("~")[2]
@@ -21,7 +21,7 @@ def find_violations(facts: Facts) -> Iterator[str]:
 
 
 def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
-    revision = facts.revisions[deployment_of(run.slot), run.version]
+    revision = facts.revisions[deployment_of(run.slot), run.started_in]
     workload = revision.workloads_by_name[workload_of(run.slot)]
     if facts.workload(run).env != facts.environment(workload, run.node):
         yield f"has the wrong values: {facts.workload(run).env}"

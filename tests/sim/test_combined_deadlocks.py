@@ -1,0 +1,35 @@
+"""The combined campaign tells a deadlock from a rollout that a fault has only delayed."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim.operator import DEPLOY_TIME
+from node.desired.site_needs import SiteReadiness
+from tests.sim.combined.scenario import CombinedRun
+from tests.sim.test_commands import ROLLOUT, SERVICE, deploy
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_deadlock", [False, True])
+def test_retry_does_not_hide_a_deadlock(monkeypatch, is_deadlock) -> None:
+    blocked = {2}
+
+    def awaited_by_update(_, deployment, _workload) -> str:
+        return "db" if deployment.version in blocked else ""
+
+    def play_steps(run: CombinedRun) -> None:
+        world = run.simulation.run(DEPLOY_TIME)
+        for build, expected in (("1", ExitCode.OK), ("2", ExitCode.ROLLOUT_FAILED)):
+            web = SERVICE | {"replicas": 2, "needs": ["db"], "env": {"BUILD": build}}
+            workloads = {"db": SERVICE | {"every": "site"}, "web": web}
+            rollout = ROLLOUT | {"progress_deadline": "20s"}
+            assert deploy(world, workloads, rollout=rollout) == expected
+        run.facts.disturbed_at["n1"] = run.facts.now
+        if not is_deadlock:
+            blocked.clear()
+            for device in world.nodes.values():
+                device.daemon.site.on_desired_change()
+
+    monkeypatch.setattr(SiteReadiness, "awaited_by_update", awaited_by_update)
+    monkeypatch.setattr(CombinedRun, "_play_steps", play_steps)
+    assert bool(CombinedRun(1, site_share=0).play().problems) == is_deadlock
