@@ -153,6 +153,7 @@ class Agent:
             rollback_policy=policy,
             site=self.site_decision,
             observed=self.observed,
+            secret_versions=self.device.secret_versions(),
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)

@@ -62,6 +62,8 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     waits: Mapping[str, str] = field(default_factory=dict)
     """Replica ID → why it must not start yet."""
+    leased: frozenset[str] = frozenset()
+    """Replicas whose lease this device holds; no other at-most-once replica may start."""
     lapsed: frozenset[str] = frozenset()
     """Replicas whose lease has lapsed; they must stop immediately."""
     standby: Mapping[str, int] = field(default_factory=dict)
@@ -94,6 +96,8 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     site: FailoverDecision
     observed: ObservedState = field(default_factory=ObservedState)
     """The replicas' latest state, which updates of their dependants wait for."""
+    secret_versions: Mapping[str, int] = {}
+    """The secrets that this device can decrypt, by full name."""
 
 
 class HeldUpdate(Struct, frozen=True):
@@ -185,6 +189,7 @@ def _add_replicas(
         hold = update_order.dependency_hold(
             before, chosen, revisions, inputs.observed, inputs.site.readiness
         )
+        hold = hold or _secret_hold(before, place, inputs)
         if hold is None and _needs_permit(place, inputs):
             state.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
@@ -195,6 +200,26 @@ def _add_replicas(
             if blue and new and blue == new.fallback:
                 before = structs.replace(before, version=blue)  # the green one was never promoted
         state.places[slot] = structs.replace(place, version=before.version) if hold else place
+
+
+def _secret_hold(
+    before: ReplicaPlace, place: ReplicaPlace, inputs: DesiredStateInput
+) -> Hold | None:
+    """Return the hold on a service's rollout if only the new revision lacks a secret.
+
+    The old container would keep running without the hold, but could not restart or fail over.
+    """
+    rules = inputs.rollback_policy.limits
+    signed = rules.deployment_for_replica(place)
+    if before.version >= place.version or signed is None or signed.rollout is None:
+        return None
+    replicas = desired_replicas.build_replicas(
+        (before, place), rules.revisions, inputs.secret_versions, device=rules.device
+    )
+    waits = {each.version: each.waits_for for each in replicas if not each.workload.run}
+    if waits.get(before.version) == "" and (reason := waits.get(place.version)):
+        return Hold("secret", "blocks update", f"revision {place.version} is {reason}")
+    return None
 
 
 def _startable_fallback(place: ReplicaPlace, inputs: DesiredStateInput) -> ReplicaPlace | None:
@@ -219,12 +244,17 @@ def _startable_fallback(place: ReplicaPlace, inputs: DesiredStateInput) -> Repli
 
 
 def _is_yet_to_start(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
-    """Return whether a replica has not run here, nor in this revision on its previous device."""
+    """Return whether a replica has not run here, and this revision cannot have changed its data.
+
+    After a boot, only the revision that the hub had assigned to its previous device is known.
+    """
+    workload = inputs.rollback_policy.limits.workload(place)
     observed = inputs.observed
     has_run = any(each.slot == place.slot and each.started_at for each in observed.containers)
-    was_updated = inputs.site.ownership.versions.get(place.slot) == place.version
+    was_assigned = inputs.site.ownership.versions.get(place.slot) == place.version
+    may_have_written = was_assigned and bool(workload and (workload.volumes or workload.run))
     has_passed = inputs.rollback_policy.bake.has_passed(place.slot, place.version)
-    return observed.is_complete and not (has_run or was_updated or has_passed)
+    return observed.is_complete and not (has_run or may_have_written or has_passed)
 
 
 def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:

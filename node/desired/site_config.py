@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.documents import Deployment, Plan, SiteMember
 from edge.model import Workload
-from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, workload_of
+from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, parts_of, workload_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
@@ -104,6 +105,8 @@ def movable_replicas(
             deployment = in_use
         elif in_use and (removed := _removed_strict_member(Slot(slot), in_use, deployment)):
             result[removed.slot] = removed
+        if previous := (revisions or {}).get((deployment.name, deployment.fallback)):
+            deployment = _without_unused_secrets(deployment, previous, slot, running or {})
         for workload in deployment.workloads:
             if _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
@@ -116,6 +119,26 @@ def movable_replicas(
                     follows=_followed(deployment, workload),
                 )
     return result
+
+
+def _without_unused_secrets(
+    new: Deployment, old: Deployment, slot: str, running: Mapping[str, int]
+) -> Deployment:
+    """Drop the secrets that a rollout adds to a replica or its group, until they are updated.
+
+    A takeover starts the old revision, so a secret that was never set must not prevent it.
+    """
+    _, separator, suffix = parts_of(slot)
+
+    def as_running(workload: Workload) -> Workload:
+        before = old.workloads_by_name.get(workload.name)
+        member = f"{new.name}/{workload.name}{separator}{suffix}"
+        if before is None or running.get(member) != old.version:
+            return workload
+        used = {name: each for name, each in workload.secrets.items() if name in before.secrets}
+        return replace(workload, secrets=used)
+
+    return replace(new, workloads=tuple(map(as_running, new.workloads)))
 
 
 def _removed_strict_member(slot: Slot, old: Deployment, new: Deployment) -> MovableReplica | None:

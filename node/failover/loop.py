@@ -445,6 +445,7 @@ class FailoverLoop:
         return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
+            leased=frozenset(outcome.leases),
             lapsed=frozenset(outcome.lapsed),
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,

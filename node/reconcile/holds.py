@@ -74,6 +74,8 @@ def _start_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
         yield Hold("data", "blocks start", "checking its data")
     if reason := inputs.site.waits.get(replica.slot):
         yield Hold("failover", "blocks start", reason)
+    elif replica.is_at_most_once and replica.slot not in inputs.site.leased:
+        yield Hold("failover", "blocks start", "waiting for the lease")
     if (name := replica.workload.network_from) and replica.network_owner is None:
         yield Hold("network", "blocks start", f"waiting for the network of {name}")
 

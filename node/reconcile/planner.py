@@ -535,9 +535,9 @@ class _Planner:
 
 
 def _update_note(replica: Replica) -> str:
-    """Return the dependency that an update waits for. The hub explains windows and budgets."""
+    """Return the dependency or secret that an update waits for. The hub explains other holds."""
     hold = replica.hold("blocks update")
-    return hold.reason if hold and hold.code == "needs" else ""
+    return hold.reason if hold and hold.code in {"needs", "secret"} else ""
 
 
 def _is_run(container: Container) -> bool:

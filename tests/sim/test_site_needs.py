@@ -365,3 +365,12 @@ def test_secret_rotation_and_drain_repeat_no_migration(world) -> None:
     assert run(world, f"node drain {drained} --wait --timeout 200s") == ExitCode.OK
     assert serving(world.run_for(15))["web"] == [1, 1]
     assert len(runs(world, "migrate")) == 1
+
+
+def test_takeover_after_a_boot_keeps_the_old_revision_during_a_blocked_update(world) -> None:
+    assert deploy(world, 1) == ExitCode.OK
+    retrying = CRASH | {"run": {"retries": 10}}
+    assert deploy(world, 2, "--timeout 30s", migrate=retrying) == ExitCode.TIMED_OUT
+    lost = device_of(world, "migrate").name
+    cut_site_power(world, returning=[each for each in NORTH if each != lost])
+    assert serving(world.run_for(30))["web"] == [1, 1]

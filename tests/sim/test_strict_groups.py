@@ -93,3 +93,9 @@ def test_new_group_forms_at_the_data_of_a_member_whose_id_changes(world) -> None
     rollout = ROLLOUT | {"strategy": "canary"}
     assert deploy(world, GROUP | {"db": db}, together=True, rollout=rollout) == ExitCode.OK
     assert group_device(world.run_for(15), 2) == before["shop/db~a"]
+
+
+def test_new_member_does_not_try_to_start_before_it_has_a_lease(world) -> None:
+    assert deploy(world, GROUP, together=True) == ExitCode.OK
+    assert deploy(world, GROUP | {"worker": STRICT}, together=True) == ExitCode.OK
+    assert not [each for each in world.trace.lines if each.kind == "failed"]
