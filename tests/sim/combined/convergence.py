@@ -201,11 +201,21 @@ def _placement_causes(
         site = slot.partition("~")[2].partition(".")[0]
         holders = {each for each in holders if facts.devices[each].site == site}
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))
+    has_moved |= _was_displaced_before_start(facts, slot, allowed)
     if has_moved and not holders and any(each.replicate for each in group):
         yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> bool:
+    """Return whether an edit may have changed the device of a replica that has never run."""
+    name = deployment_of(slot)
+    revisions = (each for each in facts.revisions.values() if each.name == name)
+    workloads = (dict(facts.slots(each)).get(slot) for each in revisions)
+    is_narrowed = any(facts.allowed_devices(slot, each) - allowed for each in workloads if each)
+    return is_narrowed and all(each.slot != slot for each in facts.runs(name))
 
 
 def _devices_without_secrets(
