@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
+from edge.names import workload_of
 from edge.runs import dependencies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
@@ -38,11 +39,19 @@ def retry_command(name: str, version: int) -> str:
 
 
 def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
-    """Return whether too few devices of the current wave still have a replica for it to pass."""
+    """Return whether the current wave has too few devices or workloads left to pass."""
     if not (newest.rollout and status) or status.phase not in {"rolling", "paused"}:
         return False
     hosts = [evidence.Seen(node=each.node, proved=True) for each in status.units]
     is_last = status.wave >= status.waves
+    is_stalled = status.phase == "paused" and not (is_last or is_paused_by_operator(status))
+    if is_stalled and newest.rollout.waves_by == "site":
+        started = [each for each in status.units if each.wave <= status.wave]
+        untested = {workload_of(e.slot) for e in status.units} - {
+            workload_of(e.slot) for e in started
+        }
+        if untested and all(each.proved for each in started):
+            return True
     return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
 
 

@@ -21,7 +21,7 @@ RESTARTS_MAX = 5
 """Restarts in an hour that count as flapping."""
 UNSCHEDULABLE_ADVICE = (
     "fix the reason shown, or add a suitable device;"
-    " a new device gets secrets only after edgectl node approve"
+    " a secret needs a value (edgectl secret set) and an approved device (edgectl node approve)"
 )
 
 

@@ -246,7 +246,7 @@ def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
         per = ask.workload.secrets_per.get(short, "")
         name = secret_values.value_on_device(f"{ask.deployment}/{short}", per, node.site, node.name)
         if name not in node.sealed:
-            return f"secret {name} is not sealed to it"
+            return f"secret {name} is {'not set, or ' if per else ''}not sealed to it"
     return None
 
 

@@ -119,6 +119,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     A broker that stops publishes every last will, so such a device may only appear to be offline.
     """
+    presence_since: float = 0.0
+    """When the device last went offline or came back; 0.0 if it did neither."""
 
     @property
     def state(self) -> NodeState:
@@ -369,6 +371,7 @@ def _build_status(
         last_seen=last_seen,
         is_report_outdated=is_outdated and now < returned_at + FIRST_REPORT_TIMEOUT,
         reconnect_by=signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0,
+        presence_since=presence.at if presence and not presence.is_online else returned_at,
     )
 
 

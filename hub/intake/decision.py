@@ -102,7 +102,7 @@ def compute_scheduling_decision(
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.liveness_known_at(state.ledger, state.device_liveness_data)
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
-        fleet = units.take_fleet_snapshot(inputs, known_at)
+        fleet = units.take_fleet_snapshot(inputs, known_at, placed.unplaced)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
         records = manager.to_rollout_records(states)
         before = targets

@@ -1,7 +1,8 @@
 """Advances all rollouts, after scheduling and before devices' replica lists are built.
 
 - During a rollout, placement follows the newest revision, and replicas that only the previous
-  revision has stay. After a rollback, placement follows the previous revision.
+  revision has stay; in waves of sites, until their site has passed. After a rollback, placement
+  follows the previous revision.
 - A deployment with no rollout, or no revision to roll back to, is not managed here.
 """
 
@@ -41,7 +42,7 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     scope: RolloutScope
     step: RolloutStep
     pinned: Mapping[Slot, int] = field(default_factory=dict)
-    """Replicas that the rollout does not update, and the revision they keep."""
+    """Replicas that the rollout does not update, and the revision they keep; 0 to stop."""
 
     @property
     def is_rollback(self) -> bool:

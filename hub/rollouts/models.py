@@ -41,7 +41,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     missing_need: str = ""
     """A workload that its update needs, and that is offline or unschedulable at its site."""
     replaces: tuple[str, ...] = ()
-    """The replicas that the new revision removes, and whose host ports this one needs."""
+    """The replicas that the new revision removes, and that must stop before this one starts."""
     is_required: bool = False
     """Whether the replica is a run-once job, or another workload depends on it."""
     running: int = 0
@@ -59,6 +59,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     online: bool = True
     reconnect_by: float = 0.0
     """When its device should be back after a restart of the broker; 0.0 if it already was."""
+    presence_since: float = 0.0
+    """When its device last went offline or came back; 0.0 if it did neither."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""
@@ -89,6 +91,10 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
+    awaits_reconnects: bool = False
+    """Whether any recent disconnect delays the end, not only a broker restart (schema 12)."""
+    unschedulable: tuple[tuple[int, str], ...] = ()
+    """The wave and ID of each per-site or per-device replica that cannot be scheduled."""
     control: Control | None = None
     """The operator's latest command (such as pause or promote) for this revision."""
     is_aborted: bool = False

@@ -16,6 +16,7 @@ from edge.rollout import strategies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
+from hub.fleet.devices import RECONNECT_TIMEOUT
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica
 
 WindowStartTimes = Mapping[str, float | None]
@@ -47,9 +48,22 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 
 
 def reconnect_deadline(inputs: RolloutInput) -> float:
-    """Return until when a rollout waits for the devices that a broker restart disconnected."""
-    pending = (unit for unit in inputs.scope.units if not (unit.online or unit.proved))
-    return max((unit.reconnect_by for unit in pending), default=0.0)
+    """Return until when a rollout waits for the devices that may only appear to be offline.
+
+    A hub that loses its uplink sees all devices leave one by one, and later return one by one.
+    """
+    units = inputs.scope.units
+    pending = [unit for unit in units if not (unit.online or unit.proved)]
+    deadline = max((unit.reconnect_by for unit in pending), default=0.0)
+    if inputs.memory.verdict or not inputs.scope.awaits_reconnects:
+        return deadline
+    sites = {unit.site for unit in pending}
+    offline = [unit for unit in units if unit.site in sites and not unit.online]
+    if left_at := max((unit.presence_since for unit in offline), default=0.0):
+        connected = (unit.presence_since for unit in units if unit.online)
+        reachable_since = min(connected, default=inputs.now)
+        return max(deadline, max(left_at, reachable_since) + RECONNECT_TIMEOUT)
+    return deadline
 
 
 def _is_tested(inputs: RolloutInput) -> bool:
@@ -70,7 +84,8 @@ def update_progress_deadline(
     """Return a rollout's updated progress, and the time at which it counts as stalled, if any.
 
     The timer restarts whenever a replica starts or passes its health checks, and after any period
-    in which no replica could make progress. A wave whose devices were revoked stalls at once.
+    in which no replica could make progress. A wave whose devices were revoked stalls at once, and
+    so does one that lacks only unschedulable replicas.
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
@@ -78,7 +93,7 @@ def update_progress_deadline(
     if not memory.is_timed:
         memory = replace(memory, is_timed=True, progress_at=inputs.now)
     active = active_units(inputs, windows)
-    if not active and _revoked_wave_devices(inputs):
+    if not active and (_revoked_wave_devices(inputs) or _unschedulable_canaries(inputs)):
         return memory, inputs.now
     started = _start_times(inputs, active)
     return memory, inputs.progress_deadline_from(max([memory.progress_at, *started]))
@@ -117,6 +132,9 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     rollout = inputs.rollout
     scope = inputs.scope
     active = active_units(inputs, windows)
+    if not active and (canaries := join_truncated(_unschedulable_canaries(inputs))):
+        problem = f"cannot schedule {canaries}, so later sites would get an untested workload"
+        return f"{problem}; see `edgectl why`, deploy with another first site, or promote"
     if not active:
         revoked = _revoked_wave_devices(inputs)
         cause = f"{join_truncated(revoked)} {'were' if revoked[1:] else 'was'} revoked, so "
@@ -187,23 +205,32 @@ def _current_wave(inputs: RolloutInput) -> int:
         return wave
     results = health_results_by_device(_conclusive_units(inputs))
     while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
-        if rollout.waves_by == "site" and _has_untested_workload(inputs, wave):
+        if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
         wave += 1
     return wave
 
 
-def _has_untested_workload(inputs: RolloutInput, wave: int) -> bool:
-    """Return whether later waves would get a workload that has passed on none of its canaries.
+def _unschedulable_canaries(inputs: RolloutInput) -> list[str]:
+    """Return the unschedulable replicas that keep the next wave from starting."""
+    current = inputs.memory.wave
+    untested = _untested_workloads(inputs, current)
+    canaries = (slot for wave, slot in inputs.scope.unschedulable if wave <= current)
+    return [slot for slot in canaries if workload_of(slot) in untested]
+
+
+def _untested_workloads(inputs: RolloutInput, wave: int) -> set[str]:
+    """Return the workloads of later waves that have passed on none of their canaries.
 
     A site's devices run different workloads, so the reports of half of them do not cover all.
     """
     units = inputs.scope.units
     ignored = inputs.memory.ignored_replica_ids
     started = {workload_of(unit.slot) for unit in units if unit.wave <= wave}
+    started |= {workload_of(slot) for index, slot in inputs.scope.unschedulable if index <= wave}
     untested = started - {workload_of(unit.slot) for unit in units if unit.proved}
     later = (unit for unit in units if unit.wave > wave and unit.slot not in ignored)
-    return any(workload_of(unit.slot) in untested for unit in later)
+    return untested & {workload_of(unit.slot) for unit in later}
 
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:

@@ -2,19 +2,21 @@
 
 While a moving replica still runs on its old device, its state is taken from that device's report. A
 replica that cannot be scheduled with the new revision is left out, and keeps its revision until the
-rollout is over, or until an updated replica needs its host port.
+rollout is over, or until an updated replica needs its host port or may be its strict successor.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.conditions import FAILING_STATES
-from edge.documents import Control, Deployment
+from edge.documents import Control, Deployment, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
-from edge.names import NodeName, Slot, workload_of
-from edge.placement.ports import ports_conflict
+from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
+from edge.placement import Unplaced
+from edge.placement.ports import any_conflict
+from edge.rollout.renames import strict_predecessors
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
 from hub.fleet.devices import DeviceStatus
@@ -51,6 +53,7 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
     current: CurrentPlacement
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online."""
+    unplaced: tuple[Unplaced, ...] = ()
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
     _runs: dict[tuple[str, int], list[ReplicaOnDevice]] = field(default_factory=dict)
 
@@ -82,13 +85,16 @@ class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
     pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> FleetSnapshot:
+def take_fleet_snapshot(
+    current: CurrentPlacement, known_at: float = 0.0, unplaced: tuple[Unplaced, ...] = ()
+) -> FleetSnapshot:
     """Return a snapshot of the fleet that all rollouts can share."""
     return FleetSnapshot(
         statuses=current.statuses,
         previous_places=assignments.previous_replica_placements(current),
         current=current,
         presence_known_at=known_at,
+        unplaced=unplaced,
     )
 
 
@@ -116,7 +122,9 @@ def collect_rollout_replicas(
             if place and place.version != newest.version:
                 pinned[slot] = place.version
                 leaving.setdefault(node, []).append(slot)
-    units = [_with_replaced(spec, each, leaving.get(each.node, ())) for each in units]
+    renamed = strict_predecessors(spec.previous, newest)
+    units = [_with_replaced(spec, each, leaving.get(each.node, ()), renamed) for each in units]
+    pinned |= dict.fromkeys(_removed_at_passed_sites(spec, snapshot, units, leaving), 0)
     named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
     scope = RolloutScope(
         deployment=newest.name,
@@ -125,6 +133,8 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
+        awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
+        unschedulable=tuple(_unschedulable(spec, snapshot)),
         units=with_dependencies(newest, units),
         has_pinned=bool(pinned),
         strays=_strays(spec, snapshot, units),
@@ -176,6 +186,7 @@ def _unit(
         bad=failure is not None,
         online=device.is_reporting,
         reconnect_by=device.reconnect_by,
+        presence_since=device.presence_since,
         can_roll_back=_can_roll_back(spec, slot, device),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
@@ -183,17 +194,51 @@ def _unit(
 
 
 def _with_replaced(
-    spec: RolloutSpec, unit: RolloutReplica, leaving: Iterable[Slot]
+    spec: RolloutSpec,
+    unit: RolloutReplica,
+    leaving: Iterable[Slot],
+    renamed: Mapping[str, Collection[str]],
 ) -> RolloutReplica:
-    """Return a replica with the ``leaving`` replicas of its device that block its host ports."""
+    """Return a replica with the ``leaving`` replicas of its device that must stop first."""
+    new = spec.newest.workloads_by_name[workload_of(unit.slot)]
     replaced = (
         slot
         for slot in leaving
         if spec.previous and (old := spec.previous.workloads_by_name.get(workload_of(slot)))
-        for port in spec.newest.workloads_by_name[workload_of(unit.slot)].ports
-        if any(ports_conflict(port, held) for held in old.ports)
+        if old.name in renamed.get(new.name, ()) or any_conflict(new.ports, old.ports)
     )
     return replace(unit, replaces=tuple(replaced))
+
+
+def _removed_at_passed_sites(
+    spec: RolloutSpec,
+    snapshot: FleetSnapshot,
+    units: Collection[RolloutReplica],
+    leaving: Mapping[str, Iterable[Slot]],
+) -> Iterator[Slot]:
+    """Yield the removed replicas that serve only a site which has passed the new revision."""
+    rollout = spec.rollout
+    if rollout.waves_by != "site" or rollout.strategy == "blue-green" or spec.previous is None:
+        return
+    passed = {each.site for each in units} - {each.site for each in units if not each.proved}
+    local = {each.name for each in spec.previous.workloads if each.every and each.reach == "site"}
+    newest = {spec.newest.name: spec.newest}
+    for node, slots in leaving.items():
+        if snapshot.statuses[NodeName(node)].site in passed:
+            removed = (slot for slot in slots if not moves.find_replica_spec(newest, slot))
+            yield from (slot for slot in removed if workload_of(slot) in local)
+
+
+def _unschedulable(spec: RolloutSpec, snapshot: FleetSnapshot) -> Iterator[tuple[int, str]]:
+    """Yield the wave and ID of each unschedulable replica that belongs to a site in a wave."""
+    if spec.rollout.waves_by != "site":
+        return
+    wave_of = finder(spec.newest.name, spec.rollout)
+    for slot in (e.slot for e in snapshot.unplaced if deployment_of(e.slot) == spec.newest.name):
+        _, separator, suffix = parts_of(slot)
+        device = snapshot.statuses.get(NodeName(suffix)) if separator == "@" else None
+        if site := device.site if device else site_and_number(slot)[0]:
+            yield wave_of("", site), slot
 
 
 def _strays(

@@ -290,7 +290,7 @@ def _is_tracked(inputs: ReplicaStepInput, current: Container) -> bool:
 
 
 def _describe_predecessor(old: Container | None) -> str:
-    return f"revision {old.version} serves until the new one is healthy" if old else ""
+    return "the old container serves until the new one is healthy" if old else ""
 
 
 def _update_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:

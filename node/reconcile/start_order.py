@@ -12,6 +12,7 @@ Running containers are left alone. `node.desired.update_order` delays their upda
 from collections.abc import Iterable, Mapping, Sequence
 
 from edge.model import ReplicaStatus
+from edge.names import parts_of
 from edge.placement import slot_kinds, volumes
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
@@ -23,15 +24,18 @@ from node.containers.replica import Container, Replica
 def awaited_removal(
     replica: Replica, replicas: Iterable[Replica], containers: Iterable[Container]
 ) -> str:
-    """Return a removed workload's replica that must stop before this one writes a volume, or "".
+    """Return a removed workload's replica that must stop before this one starts, or "".
 
-    A renamed database must not open its volume while its old container still has it.
+    A renamed database must not open its volume while its old container still has it, and a
+    renamed strict workload must not run under both names.
     """
-    if not volumes.writable_mount_sources(replica.workload):
+    is_strict = replica.workload.failover == "strict"
+    if not (is_strict or volumes.writable_mount_sources(replica.workload)):
         return ""
-    wanted = {each.workload.name for each in replicas if each.deployment == replica.deployment}
-    running = (e for e in containers if e.deployment == replica.deployment and e.is_running)
-    return max((each.slot for each in running if each.workload not in wanted), default="")
+    wanted = {parts_of(e.slot)[:2] for e in replicas if e.deployment == replica.deployment}
+    # Podman no longer lists a container as running while its process shuts down.
+    alive = (e for e in containers if e.deployment == replica.deployment and e.is_alive)
+    return max((each.slot for each in alive if parts_of(each.slot)[:2] not in wanted), default="")
 
 
 def awaited_dependency(

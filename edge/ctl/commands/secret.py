@@ -110,6 +110,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
         raise click.UsageError("give either --from-file or --from-folder")
     content = b"" if source is None else value_sources.read_file(source)
     files = value_sources.read_folder(folder) if folder else {}
+    is_waiting = wait or timeout is not None
     with open_fleet(opts.context) as fleet:
         distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
         deployment = fleet.snapshot.deployment(owner)
@@ -117,7 +118,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
         if files:
             values = _values_from_files(distributor, selector, files, scope)
         else:
-            contents = dict.fromkeys(_select_values(fleet, selector), content)
+            names = _select_values(fleet, selector, is_waiting=is_waiting)
+            contents = dict.fromkeys(names, content)
             values = new_values.next_versions(fleet, contents, scope)
         result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
@@ -128,7 +130,6 @@ def set_secret(  # noqa: PLR0913 - one for each option
         if content and values[1:]:
             terminal.print_message(f"warning: all {len(values)} values are the same")
         if deployment is not None:
-            is_waiting = wait or timeout is not None
             users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
             if users and is_waiting:
                 _wait_for_rotation(fleet, deployment, users, timeout)
@@ -173,7 +174,7 @@ def _current_per(fleet: Fleet, name: str) -> str:
     return secret_values.declared_per(revision.workloads if revision else (), short)
 
 
-def _select_values(fleet: Fleet, selector: ValueSelector) -> list[str]:
+def _select_values(fleet: Fleet, selector: ValueSelector, *, is_waiting: bool = False) -> list[str]:
     selector.require_per(_current_per(fleet, selector.secret))
     if not selector.per and fleet.snapshot.newest_revision(deployment_of(selector.secret)) is None:
         for per in secret_values.SEPARATORS:
@@ -184,7 +185,11 @@ def _select_values(fleet: Fleet, selector: ValueSelector) -> list[str]:
     for pattern in selector.patterns:
         if "*" not in pattern and pattern not in known:
             problem = f"there is no {targets.TARGET_NOUNS[selector.per]} {pattern!r} yet"
-            terminal.print_message(f"warning: {problem}{_suggestion(pattern, known)}")
+            hint = _suggestion(pattern, known)
+            if is_waiting:
+                advice = hint or "; to set its value in advance, omit --wait and --timeout"
+                raise CommandExit(ExitCode.NOT_FOUND, f"cannot wait: {problem}{advice}")
+            terminal.print_message(f"warning: {problem}{hint}")
     return names
 
 

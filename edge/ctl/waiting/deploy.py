@@ -15,12 +15,13 @@ from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
 from edge.ctl.waiting import stability
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.ctl.waiting.stability import StabilityTracker
-from edge.documents import Deployment
+from edge.documents import Deployment, schemas
 from edge.names import Slot
 from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
+RECONNECT_GRACE = 60.0  # seconds for devices to reconnect to a hub that was unavailable
 OFFLINE_HINT = (
     "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
 )
@@ -74,9 +75,22 @@ class Update(RevisionStep, kw_only=True):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
                 if isinstance(result, outcome.RolloutDone) and result.remark:
                     notices.append(f"  {result.remark}")
-                return replace(self._check_finished(view, rows.status, elapsed), notices=notices)
+                end = self._check_finished(view, rows.status, elapsed)
+                return end if end.state == "running" else replace(end, notices=notices)
         interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
         return Progress("running", lines=rollout_text.progress_log_lines(view), recheck_in=interval)
+
+    def _reconnect_time_left(self, view: RolloutView, elapsed: float) -> float:
+        """Return how long offline devices may still be due to an outage of the hub.
+
+        Manifests that older releases accept keep their exit codes, and so do not wait.
+        """
+        has_offline = any(
+            e.missing_need or (e.node and not (e.online or e.proved)) for e in view.units
+        )
+        if not has_offline or schemas.required_schema(self.deployment)[0] < schemas.SITE_SCHEMA:
+            return 0.0
+        return max(0.0, self.hub_missed_at + RECONNECT_GRACE - elapsed)
 
     def _has_lost_its_wave(self, view: RolloutView) -> bool:
         """Return whether resuming cannot help. The hub's reason then has the remedy."""
@@ -91,6 +105,9 @@ class Update(RevisionStep, kw_only=True):
         return all_at_once.rollout_from_status(rows.status, self.deployment.workloads)
 
     def _check_finished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
+        if left := self._reconnect_time_left(view, elapsed):
+            line = "the hub is back; waiting for devices to reconnect"
+            return Progress("running", lines=[line], recheck_in=left)
         if self.tracker is None:
             return Progress("done", outcome.format_rollout_success(view))
         problem = outcome.stuck_replicas_problem(view)

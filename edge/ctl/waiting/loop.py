@@ -3,6 +3,7 @@
 No operation depends on the command that waits for it.
 """
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
@@ -33,6 +34,8 @@ class Poller(Struct, Generic[Rows]):
     """Whether polling goes on while the hub is unavailable."""
     is_redrawn: bool = False
     """Whether a terminal shows times, and so needs the rows every second."""
+    failed_at: float = -math.inf
+    """The monotonic time at which the hub was last unavailable."""
     _rows: Rows | None = None
     _etag: str = ""
     _error: str = ""
@@ -48,6 +51,7 @@ class Poller(Struct, Generic[Rows]):
             if str(error) != self._error:
                 terminal.print_message(f"  {error}; retrying")
             self._error = str(error)
+            self.failed_at = time.monotonic()
             return None
         self._error = ""
         if update is not None or not self._etag:
@@ -89,6 +93,7 @@ def wait(
         while True:
             rows = poller.poll(min(progress.recheck_in or LONG_POLL_SECONDS, seconds_left()))
             interval = POLL_INTERVAL
+            operation.hub_missed_at = poller.failed_at - began
             if rows is not None:
                 progress = operation.progress(rows, time.monotonic() - began)
                 show(rows, progress)

@@ -40,6 +40,9 @@ class Operation(Struct, Generic[Rows], kw_only=True):
     It does no I/O and reads no clock. It may remember earlier rows, so it serves only one wait.
     """
 
+    hub_missed_at: float = -math.inf
+    """Seconds into the wait at which the hub was last unavailable."""
+
     def progress(self, rows: Rows, elapsed: float, /) -> Progress:
         """Return the progress according to ``rows``, ``elapsed`` seconds into the wait."""
         raise NotImplementedError
@@ -69,6 +72,7 @@ class Steps(Operation[Rows], kw_only=True):
     def progress(self, rows: Rows, elapsed: float, /) -> Progress:
         notices: list[str] = []
         while self.remaining:
+            self.remaining[0].hub_missed_at = self.hub_missed_at
             progress = self.remaining[0].progress(rows, elapsed)
             notices += progress.notices
             if progress.state != "done":

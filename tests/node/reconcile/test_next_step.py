@@ -149,7 +149,7 @@ def test_old_container_is_removed_once_the_new_one_is_healthy():
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
     step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,), record=fresh))
     assert (step.actions, step.is_healthy) == ((), False)
-    assert step.reason == "revision 1 serves until the new one is healthy"
+    assert step.reason == "the old container serves until the new one is healthy"
     step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,)))
     assert [each.container for each in step.actions] == [OLD.id, OLD.id]
 

@@ -12,6 +12,7 @@ from edge.ctl.deploy.previews import (
     lan_clients,
     network_policy,
     replication_plan,
+    strict_renames,
 )
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import add_missing_labels, make_deploy_plan, mark_kept_containers
@@ -39,6 +40,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
     plan = replace(
         plan,
+        warnings=(*plan.warnings, *strict_renames.overlap_warnings(data_input, plan.changes)),
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
         secrets=(

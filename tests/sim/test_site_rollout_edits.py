@@ -1,0 +1,103 @@
+"""Renames, removals and outages during waves of sites, with the real commands."""
+
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.health.problems import Kind
+from edge.sim import network
+from tests.sim import test_site_needs
+from tests.sim.combined import diagnosis
+from tests.sim.test_commands import CRASH, SERVICE, run
+from tests.sim.test_site_needs import (
+    APP,
+    FIRST_SITE_FIRST,
+    NORTH,
+    PER_SITE,
+    SOUTH,
+    run_until,
+    runs,
+    serving,
+    two_sites,
+)
+
+pytestmark = [pytest.mark.long, two_sites]
+world = test_site_needs.world
+STAGED = {"rollout": FIRST_SITE_FIRST | {"waves_by": "site"}}
+STRICT = PER_SITE | {"failover": "strict", "require": {"role": "db"}}
+NEW = {"image": "registry.example/app:2"}
+
+
+def deploy(world, workloads, settings=STAGED, options="--timeout 400s") -> int:
+    manifest = {"name": "shop", "workload": workloads} | settings
+    Path("shop.toml").write_text(toml.format_manifest(manifest))
+    return run(world, f"deploy shop.toml --yes {options}")
+
+
+def assert_one_at_a_time(world, survivor: str) -> None:
+    for site in (NORTH, SOUTH):
+        both = runs(world, "old", nodes=site) + runs(world, "new", nodes=site)
+        for first, second in pairwise(sorted(both, key=lambda each: each.began_at)):
+            assert not first.is_running
+            assert first.ended_at <= second.began_at
+        assert runs(world, survivor, nodes=site)[-1].is_running
+
+
+@pytest.mark.parametrize("settings", [{}, STAGED, STAGED | {"together": True}])
+def test_renamed_strict_workload_never_runs_under_both_names(world, settings) -> None:
+    assert deploy(world, {"old": STRICT, "web": STRICT}, settings) == ExitCode.OK
+    if settings:
+        assert (
+            deploy(world, {"new": STRICT | CRASH, "web": STRICT}, settings)
+            == ExitCode.ROLLOUT_FAILED
+        )
+        assert_one_at_a_time(world.run_for(30), "old")
+    assert deploy(world, {"new": STRICT, "web": STRICT}, settings) == ExitCode.OK
+    assert_one_at_a_time(world.run_for(10), "new")
+
+
+def test_removed_replica_stops_when_its_site_has_passed_and_returns_in_a_rollback(world) -> None:
+    assert deploy(world, {"web": PER_SITE | {"replicas": 3}}) == ExitCode.OK
+    deploy(world, {"web": PER_SITE | NEW | {"replicas": 2}}, options="--timeout 1s")
+    run_until(world, lambda: serving(world) == {"web": [2, 2]})
+    assert serving(world, SOUTH)["web"].count(1) >= 2
+    run(world, "rollout abort shop")
+    assert serving(world.run_for(60)) == serving(world, SOUTH) == {"web": [1, 1, 1]}
+
+
+@pytest.mark.parametrize("remedy", ["node label n1 role=db", "rollout promote shop"])
+def test_workload_that_the_first_site_cannot_schedule_pauses_the_rollout(world, remedy) -> None:
+    db = PER_SITE | {"require": {"role": "db"}}
+    assert deploy(world, {"db": db, "web": PER_SITE | APP}) == ExitCode.OK
+    assert run(world, "node label n1 role=spare") == ExitCode.OK
+    update = {"db": db | NEW, "web": PER_SITE | APP | NEW}
+    assert (
+        deploy(world, update, options="--timeout 60s --allow-unplaced") == ExitCode.ROLLOUT_FAILED
+    )
+    assert serving(world.run_for(20), SOUTH) == {"db": [1], "web": [1]}
+    assert Kind.ROLLOUT_BLOCKED in {each.kind for each in diagnosis.current_problems()}
+    assert run(world, remedy) == ExitCode.OK
+    run_until(world, lambda: serving(world, SOUTH) == {"db": [2], "web": [2]})
+
+
+def test_rollout_outlasts_an_outage_of_the_uplink_of_the_hub(world) -> None:
+    till = SERVICE | {"every": "*"}
+    assert deploy(world, {"till": till}) == ExitCode.OK
+    deploy(world, {"till": till | NEW}, options="--timeout 1s")
+    run_until(world, lambda: 2 in serving(world, SOUTH)["till"])
+    for site, outage in ((NORTH, 150), (SOUTH, 180)):
+        links = network.links_between_groups(site, [network.BROKER])
+        world.network.cut_links(links)
+        world.kernel.after(outage, lambda links=links: world.network.restore_links(links))
+    assert run(world, "rollout watch shop --timeout 400s") == ExitCode.OK
+    assert serving(world, SOUTH) == {"till": [2, 2, 2]}
+
+
+def test_nobody_can_wait_for_the_secret_of_an_unknown_site(world) -> None:
+    Path("value").write_text("secret")
+    line = "secret set shop/token --site nort --from-file value"
+    assert run(world, f"{line} --wait") == ExitCode.NOT_FOUND
+    assert run(world, line) == ExitCode.OK
