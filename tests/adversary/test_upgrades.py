@@ -121,6 +121,9 @@ def test_endless_permits_cause_three_attempts(device: ScriptedUpgrade):
         {"releases": (a.release(blobs=RELEASE.blobs * 2),)},
         {"rollout": a.rollout(waves=(Wave(nodes=("n1",)),))},
         {"rollout": a.rollout(window=Window(opens="never", lasts=60))},
+        {"rollout": a.rollout(waves_by="site")},
+        {"rollout": a.rollout(written_waves=("100%",))},
+        {"rollout": a.rollout(waves=(Wave(nodes=("n1",), sites=("a",)), Wave(share=10_000)))},
     ],
 )
 def test_an_inconsistent_upgrade_is_refused_even_from_the_operator(changes: dict):

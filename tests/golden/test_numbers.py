@@ -92,4 +92,6 @@ def test_only_reports_have_informational_fields():
 def test_the_upgrade_document_never_needs_a_newer_schema():
     """The oldest device must be able to read the order that upgrades it."""
     found = dict(numbered(documents.Upgrade, schemas.FIRST_SCHEMA))
-    assert set(found.values()) == {11}
+    # These belong to a type that deployments share. Verification refuses an upgrade with any.
+    refused = {"Rollout.waves_by", "Rollout.written_waves", "Wave.sites"}
+    assert {name.split()[0] for name, number in found.items() if number != 11} == refused
