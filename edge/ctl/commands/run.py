@@ -9,6 +9,7 @@ import click
 from msgspec import structs
 
 from edge.api.hub import Event
+from edge.api.nodes import ReplicaRow
 from edge.ctl.commands.shared import console
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
@@ -96,11 +97,7 @@ def run(  # noqa: PLR0913 - one parameter for each option
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(job), calls=1)
         if failed_run:
             node = _node_of_run(fleet, failed_run, node)
-        candidates = call_client.candidate_replicas(fleet, job)
-        on_node = [each for each in candidates if node in {"", each.node}]
-        if candidates and not on_node:
-            raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
-        row = targets.pick_replica(on_node, job)
+        row = _pick_replica(fleet, job, node)
         body = RunJobRequest(slot=row.slot, has_message=payload is not None, again=failed_run)
         with call_client.open_call(fleet, row.node, "run", body) as stream:
             if payload is not None:
@@ -110,6 +107,17 @@ def run(  # noqa: PLR0913 - one parameter for each option
     if code:
         problem = f"{row.slot} on {row.node} failed with code {code}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
+
+
+def _pick_replica(fleet: Fleet, job: str, node: str) -> ReplicaRow:
+    candidates = call_client.candidate_replicas(fleet, job)
+    on_node = [each for each in candidates if node in {"", each.node}]
+    if candidates and not on_node:
+        raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
+    row = targets.pick_replica(on_node, job)
+    for notice in targets.site_choice_notices(on_node, job):
+        fleet.ui.print_message(f"{notice}, as --all is not given")
+    return row
 
 
 def _run_all(opts: GlobalOptions, job: str, payload: bytes | None, parallel: int) -> None:

@@ -1,6 +1,6 @@
 """Resolves a name to replicas: ``web``, ``web/web``, ``web/web.2`` or ``web.2``."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from edge import names
 from edge.api.nodes import ReplicaRow
@@ -43,6 +43,15 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
         problem = f"cannot choose a workload: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))
+
+
+def site_choice_notices(rows: Iterable[ReplicaRow], text: str) -> Iterator[str]:
+    """Name the chosen replica if others belong to other sites, and so have other data."""
+    matches = matching_replicas(rows, text)
+    sites = {names.site_and_number(each.slot)[0] for each in matches}
+    if len(sites) > 1:
+        slot = pick_replica(matches, text).slot
+        yield f"{text} runs at {len(sites)} sites; using {slot}"
 
 
 def matching_workloads(deployment: Deployment, target: str) -> list[Workload]:

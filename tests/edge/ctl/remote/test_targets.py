@@ -5,6 +5,7 @@ import pytest
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import targets
+from edge.names import workload_of
 
 
 def row(slot, node="n1", *, healthy=True):
@@ -12,7 +13,7 @@ def row(slot, node="n1", *, healthy=True):
     deployment, _, replica = slot.partition("/")
     return ReplicaRow(
         deployment=deployment,
-        workload=replica.partition(".")[0].partition("@")[0],
+        workload=workload_of(slot),
         replica=replica,
         revision=1,
         node=node,
@@ -66,3 +67,12 @@ def test_rejects_a_name_that_matches_several_workloads():
     with pytest.raises(CommandExit, match="shop/till") as caught:
         targets.pick_replica(ROWS, "shop")
     assert caught.value.code is ExitCode.USAGE
+
+
+def test_the_choice_is_named_only_among_several_sites():
+    rows = [row("shop/db~a", healthy=False), row("shop/db~b"), row("shop/db~b.2")]
+    (notice,) = targets.site_choice_notices(rows, "shop/db")
+    assert "shop/db~b" in notice
+    assert not list(targets.site_choice_notices(rows, "shop/db~a"))
+    assert not list(targets.site_choice_notices(rows[1:], "shop/db"))
+    assert not list(targets.site_choice_notices(ROWS, "web"))
