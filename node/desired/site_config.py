@@ -205,6 +205,21 @@ def _keeps_failover_mode(ledger: Ledger, slot: str, old: Deployment, new: Deploy
     return before == "strict" and after in {"available", "none"}
 
 
+def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
+    """Return the revisions that neighbours announced, unless an update has ended the failover.
+
+    Such an update is never announced: the owner only stops claiming the replica, and still runs it.
+    """
+
+    def is_outdated(slot: str, version: int) -> bool:
+        newest = ledger.deployments.get(deployment_of(slot))
+        if newest is None or version >= newest.version or _failover_mode(newest, slot) != "none":
+            return False
+        return all(e.version >= newest.version for e in ledger.plan_slots if e.slot == slot)
+
+    return {str(slot): each for slot, each in announced.items() if not is_outdated(slot, each)}
+
+
 def _failover_mode(revision: Deployment, slot: str) -> str | None:
     modes = (e.failover for e in revision.workloads if slot_kinds.workload_has_replica(e, slot))
     return next(modes, None)

@@ -23,7 +23,7 @@ from node.containers.processes import process_start_time
 from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
-from node.desired.site_config import SiteConfig
+from node.desired.site_config import SiteConfig, current_announcements
 from node.failover import colocation, takeover_order
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
 from node.failover.drains import DrainedReplicas
@@ -515,7 +515,7 @@ class FailoverLoop:
 
     def _running_revisions(self) -> dict[str, int]:
         """Return the revisions of this device's replicas, and those that other owners announce."""
-        announced = {str(slot): each for slot, each in self.failover.ownership.versions.items()}
+        announced = current_announcements(self.agent.ledger, self.failover.ownership.versions)
         return announced | {slot: each.version for slot, each in self.agent.assigned.items()}
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:

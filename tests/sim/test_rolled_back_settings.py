@@ -188,3 +188,11 @@ def test_restore_point_has_no_writes_of_the_failed_revision(
     points = [each for node in world.nodes.values() for each in node.storage.points.values()]
     assert max(each.taken_at for each in points if each.point.revision == 2) <= updated_at
     assert sum(len(node.storage.volumes) for node in world.nodes.values()) == 1  # none diverged
+
+
+@pytest.mark.parametrize("old", ["strict", "available"])
+def test_standby_does_not_take_over_a_replica_whose_update_ends_its_failover(world, old) -> None:
+    assert deploy(world, {"db": SERVICE | {"failover": old}}) == ExitCode.OK
+    pinned = SERVICE | {"failover": "none", "serves": [80]}
+    assert deploy(world, {"db": pinned}, rollout={"healthy_for": "30s"}) == ExitCode.OK
+    assert len({each.node for each in world.run_for(30).container_runs}) == 1
