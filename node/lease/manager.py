@@ -25,6 +25,15 @@ class DesiredLease(Struct, frozen=True, kw_only=True):
     backoff: float = 0.0
 
 
+class _OwnVote(Struct, frozen=True, kw_only=True):
+    """How a device's vote for itself in a new term has changed its entry in `Voter.terms`."""
+
+    before: tuple[int, str]
+    after: tuple[int, str]
+    held_until: float
+    """The end of its lease at that time. It moves when a round of requests wins a majority."""
+
+
 class LeaseManager(Struct, kw_only=True):
     """Runs the lease protocol for a device; the caller sends the returned messages."""
 
@@ -32,6 +41,7 @@ class LeaseManager(Struct, kw_only=True):
     voter: Voter
     holders: dict[Slot, LeaseHolder] = field(default_factory=dict)
     _wanted: Mapping[Slot, DesiredLease] = field(default_factory=dict)
+    _own_votes: dict[Slot, _OwnVote] = field(default_factory=dict)
     _changed_at: float = float("-inf")
     """When this device learned of a new list of quorum members, or read one at start-up."""
 
@@ -74,7 +84,9 @@ class LeaseManager(Struct, kw_only=True):
         messages: list[OutgoingLeaseMessage] = []
         for slot in sorted(self.holders.keys() - wanted.keys()):
             if slot not in running:
-                messages += self._broadcast(self.holders.pop(slot).release(now))
+                holder = self.holders.pop(slot)
+                self._retract_lost_vote(holder)
+                messages += self._broadcast(holder.release(now))
         return [*messages, *self.renew(now)]
 
     def renew(self, now: float) -> list[OutgoingLeaseMessage]:
@@ -150,6 +162,7 @@ class LeaseManager(Struct, kw_only=True):
             holder = LeaseHolder(me=self.me, slot=slot, term=want.term, lease=want.lease)
             holder.not_before = self._not_before(want.lease)
             if before is not None:
+                self._retract_lost_vote(before)
                 # A raised term continues the same ownership, so its promises still stand.
                 holder.until = before.until
                 holder.newest_note = before.newest_note
@@ -176,9 +189,26 @@ class LeaseManager(Struct, kw_only=True):
     ) -> list[OutgoingLeaseMessage]:
         recipients = holder.voters_to_ask(self.voter.voters)
         if self.me in self.voter.voters:
+            before = self.voter.terms.get(holder.slot, (0, ""))
             answer = self.voter.receive(request, self.me, now)
+            after = self.voter.terms.get(holder.slot, before)
+            if after != before and holder.valid_lease(now) is None:
+                vote = _OwnVote(before=before, after=after, held_until=holder.until)
+                self._own_votes[holder.slot] = vote
             holder.receive(answer, self.me, self.voter.voters, now)
         return [(device, request) for device in recipients]
+
+    def _retract_lost_vote(self, holder: LeaseHolder) -> None:
+        """Forget this device's vote for itself in a term that it leaves without having won.
+
+        Nothing has run in that term. The vote would deny every renewal of the actual holder, whose
+        replica would then stop as soon as one more voter failed.
+        """
+        vote = self._own_votes.pop(holder.slot, None)
+        if vote is None or holder.until != vote.held_until:
+            return
+        if self.voter.terms.get(holder.slot) == vote.after:
+            self.voter.terms[holder.slot] = vote.before
 
     def _broadcast(self, message: LeaseReleased) -> list[OutgoingLeaseMessage]:
         self.voter.release(message, self.me)

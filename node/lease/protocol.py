@@ -8,7 +8,8 @@ does I/O.
   the holder's time always ends first, whatever the network delay. Only durations are compared,
   never clocks.
 - A voter promises nothing to another device while a promise stands, nothing at all for one lease
-  after losing its memory (a reboot), and never a lower term (takeover counter) than before.
+  after losing its memory (a reboot), and never a lower term (takeover counter) than before. The
+  exception is its vote for itself in a term that it gave up without ever having the lease.
 - It refuses replicas that the latest site failover plan does not list, since another site may have
   them by now. The last promised holder may continue, so the hub takes nothing away.
 - A request based on an older voter list is refused. A voter that adopts a newer list abstains for
