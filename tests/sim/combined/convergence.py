@@ -65,6 +65,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     old = {each.subject: each.causes for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
+    common -= set(_moved_by_earlier_revision(facts, newest, fallback))
     down = (each for each in gaps if each.subject in common)
     return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
 
@@ -82,10 +83,27 @@ def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) ->
         return
     for slot, workload in facts.slots(fallback):
         runs = [each for each in facts.running() if each.slot == slot]
-        blue = [each for each in runs if each.version != newest.version]
+        blue = sorted(runs, key=lambda each: each.version)[:1]  # green may keep its container
         is_pair = len(runs) == 2 and runs[0].node == runs[1].node
         if is_pair and not _service_gap(facts, workload, blue):
             yield slot
+
+
+def _moved_by_earlier_revision(
+    facts: Facts, newest: Deployment, fallback: Deployment
+) -> Iterator[str]:
+    """Yield the replicas that a pause leaves at the revision that moved them to their device."""
+    assert newest.rollout is not None
+    if newest.rollout.on_failure != "pause":
+        return
+    allowed = {slot: facts.allowed_devices(slot, each) for slot, each in facts.slots(fallback)}
+    for run in facts.running():
+        is_moved = run.slot in allowed and run.node not in allowed[run.slot]
+        if is_moved and fallback.version < run.version < newest.version:
+            revision = facts.revisions[newest.name, run.version]
+            gaps = {each.subject for each in _revision_gaps(facts, revision)}
+            if run.slot not in gaps - set(_blue_green_pairs(facts, newest, revision)):
+                yield run.slot
 
 
 def _was_interrupted(facts: Facts, since: float) -> bool:
