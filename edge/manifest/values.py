@@ -108,7 +108,9 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
     used = sorted({key for draft in drafts for key in draft.template.values})
     if unused := [key for key in keys if key not in used]:
         near = closest_match(unused[0], used)
-        advice = f"did you mean {near}?" if near else f"write @{{{unused[0]}}} in `env` or `files`"
+        advice = f"write @{{{unused[0]}}} in `env` or `files`"
+        if near:
+            advice = f"a workload uses @{{{near}}}, so check the spelling of both"
         yield f"warning: no workload uses these values: {join_truncated(unused)}; {advice}"
 
 

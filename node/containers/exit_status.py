@@ -153,6 +153,8 @@ def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str
         limits = inspected.get("HostConfig") or {}
         is_certain = bool(state.get("OOMKilled"))
         cause = _describe_oom(int(limits.get("Memory") or 0), is_certain=is_certain)
+        if not is_certain and (limits.get("RestartPolicy") or {}).get("Name") == "no":
+            cause += "; a strict replica is also killed when its lease expires"
     return f"{summary}: {cause}" if cause else summary
 
 

@@ -5,7 +5,7 @@ and limits come from operator and device documents that this device verified its
 loop runs every second or two while the documents change every few days, so the results are cached.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec import Struct, field
@@ -170,11 +170,27 @@ def _defining_revision(
     if is_kept and not is_changed:
         return newest
     running = _scheduled_revisions(ledger, name, in_use)
+    if is_regrouped and _is_group_yet_to_update(ledger, previous, running, in_use):
+        return previous
     if is_changed and {*running.values()} == {previous.version}:
         return newest if _has_left_group(previous, newest, running) else previous
     if running.get(slot) != previous.version or previous.together or (is_kept and is_regrouped):
         return newest
     return previous
+
+
+def _is_group_yet_to_update(
+    ledger: Ledger, previous: Deployment, scheduled: Collection[str], in_use: Mapping[str, int]
+) -> bool:
+    """Return whether a whole group still runs ``previous``, whatever its owner was assigned.
+
+    The hub may assign an update to a device that is already dead. A takeover starts the revision
+    that last ran, and so needs that revision's members.
+    """
+    if any(each.deployment == previous.name for each in ledger.assigned_replicas):
+        return False
+    is_whole = previous.together and {*map(workload_of, scheduled)} == _group_members(previous)
+    return is_whole and all(in_use.get(slot) == previous.version for slot in scheduled)
 
 
 def _switches_failover(previous: Deployment, newest: Deployment) -> bool:

@@ -92,7 +92,11 @@ def _schedule_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
     if reason := active_hours.pause_reason(replica, inputs.wall, containers):
         yield Hold(HOURS_HOLD, "stops", reason)
     needed = replica.workload.needs and start_order.awaited_dependency(
-        replica, inputs.replicas, inputs.statuses, containers, inputs.host
+        start_order.without_lost_needs(replica, inputs.replicas, inputs.revisions),
+        inputs.replicas,
+        inputs.statuses,
+        containers,
+        inputs.host,
     )
     if needed := needed or _awaited_at_site(replica, inputs):
         yield Hold("needs", "blocks start", f"waiting for {needed}")

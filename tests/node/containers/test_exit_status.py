@@ -29,6 +29,12 @@ def test_out_of_memory_includes_the_limit():
     assert exit_status.describe_exit(inspected, 137) == expected
 
 
+def test_sigkill_of_a_container_that_podman_may_not_restart_mentions_the_lease():
+    assert "lease" in exit_status.describe_exit(
+        {"HostConfig": {"RestartPolicy": {"Name": "no"}}}, 137
+    )
+
+
 def test_unexplained_sigkill_suggests_out_of_memory():
     """Podman does not detect it under cgroup v1."""
     expected = "ended with exit code 137: killed, most likely out of memory"

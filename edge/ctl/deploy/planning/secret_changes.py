@@ -69,7 +69,10 @@ def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str])
         if unset := [each for each in missing if secret_values.secret_of(each) == full]:
             problem = f"cannot change `per`: secret {targets.describe_values(unset)} was never set"
             command = secret_values.set_command(*unset)
-            advice = "use a secret of another name" if old else f"run `{command}` first"
+            keep = (
+                f'keep {name} = {{ per = "{old}" }} under [secret], or use a secret of another name'
+            )
+            advice = keep if old else f"run `{command}` first"
             raise ConfigError(f"{problem}; {advice}; {OLD_PASSWORD_NOTE}")
         warnings.append(
             f"`per` changes, so replicas get other values of {full}; {OLD_PASSWORD_NOTE}"

@@ -12,7 +12,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
 from edge.placement import Held, colocation, data_moves, locality, volumes
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, names_by_reason
 
 
 def add_data_warnings(
@@ -24,6 +24,7 @@ def add_data_warnings(
     """
     warnings = (
         *plan.warnings,
+        *_abandoned_sites(inputs, plan.changes),
         *_implicit_failover(inputs, default_failover),
         *missing_data_warnings(inputs, plan.changes),
         *_removed(inputs, plan.changes),
@@ -33,6 +34,24 @@ def add_data_warnings(
         *_split(inputs.after, plan.changes),
     )
     return replace(plan, warnings=warnings)
+
+
+def _abandoned_sites(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of the sites that lose a per-site or per-device workload that the manifest keeps."""
+    sites = {str(name): node.site for name, node in inputs.nodes.items()}
+    local = {name for name, each in inputs.new_workloads.items() if each.every}
+    before = {(e.workload, sites[e.before]) for e in changes if e.before in sites}
+    after = {(e.workload, sites[e.node]) for e in changes if e.node in sites}
+    lost: dict[str, list[str]] = {}
+    for name, site in sorted(before - after):
+        if name in local:
+            lost.setdefault(name, []).append(site)
+    places = ((name, join_truncated(each)) for name, each in lost.items())
+    for where, names in names_by_reason(places).items():
+        yield (
+            f"{join_truncated(names)} will no longer run at {where}; volumes are kept."
+            " To update some sites first, use the rollout's `waves` instead of `sites`"
+        )
 
 
 def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:

@@ -251,7 +251,7 @@ def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} if a replica fails"
     for number, wave in enumerate(rollout.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
-        devices = join_truncated(names) if names else "no devices yet"
+        devices = join_truncated(names) if names else "no replica changes"
         yield f"wave {number} ({revision_diff.format_wave(wave)}): {devices}"
 
 

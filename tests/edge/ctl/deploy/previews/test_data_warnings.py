@@ -44,6 +44,20 @@ def test_a_writable_volume_needs_an_explicit_failover(line, count):
     assert len(warnings(*workloads, default_failover=implicit)) == count
 
 
+@pytest.mark.parametrize("every", ["site", "*"])
+@pytest.mark.parametrize("sites", [("north",), ("*th",)])
+def test_names_the_sites_that_lose_a_workload(every, sites):
+    old = builders.deployment(workloads=(builders.workload(every=every),))
+    new = builders.deployment(version=2, workloads=(builders.workload(every=every, sites=sites),))
+    nodes = {n: NodeView(name=n, site=s, schema=12) for n, s in (("n1", "north"), ("n2", "south"))}
+    where = placement.assign([old], nodes.values(), {}).places
+    planned = plan.make_deploy_plan(old, new, placement.assign([new], nodes.values(), {}), where)
+    inputs = ImpactInput(before=old, after=new, nodes=nodes)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    assert ("south" in text) == (sites == ("north",))
+    assert "north" not in text
+
+
 def test_an_image_volume_needs_an_explicit_failover_too():
     service = database(volumes=(), failover="available")
     assert warnings(service, default_failover={"db"}) == ()

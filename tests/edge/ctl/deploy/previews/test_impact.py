@@ -73,7 +73,7 @@ def test_describes_every_explicit_rollout_setting():
 def test_shows_an_empty_wave():
     waves = (Wave(nodes=("n9",)), Wave(share=10_000))
     plan = plan_in_place(impact_input(OLD, next_version(web(), waves=waves), *THREE), 3)
-    assert plan.course[1] == "wave 1 (n9): no devices yet"
+    assert plan.course[1] == "wave 1 (n9): no replica changes"
 
 
 def test_unchanged_replicas_have_no_wave():
