@@ -62,7 +62,10 @@ def test_removed_member_keeps_its_lease_in_a_paused_rollout(world) -> None:
     assert deploy(world, GROUP | {"cache": STRICT}, together=True) == ExitCode.OK
     before = running(world)
     rollout = ROLLOUT | {"on_failure": "pause"}
-    assert deploy(world, GROUP | {"worker": STRICT | CRASH}, together=True, rollout=rollout)
+    # A new strict service would count as a rename, and stop the removed one.
+    job = CRASH | {"image": SERVICE["image"], "failover": "strict", "run": {"retries": 0}}
+    code = deploy(world, GROUP | {"worker": job}, together=True, rollout=rollout)
+    assert code == ExitCode.ROLLOUT_FAILED
     world.run_for(20)
     assert all(each.is_running for each in before)
 
