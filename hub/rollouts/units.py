@@ -16,7 +16,7 @@ from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Unplaced
 from edge.placement.ports import any_conflict
-from edge.rollout.renames import strict_predecessors
+from edge.placement.renames import strict_predecessors
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
 from hub.fleet.devices import DeviceStatus

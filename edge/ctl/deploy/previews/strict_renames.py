@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.documents.schemas import SITE_SCHEMA
-from edge.rollout.renames import strict_predecessors
+from edge.placement.renames import strict_predecessors
 from edge.text_utils import join_truncated
 
 
