@@ -53,7 +53,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if fallback and "abort" in facts.controls[newest.name, newest.version]:
         return list(_revision_gaps(facts, fallback))
     gaps = list(_revision_gaps(facts, newest))
-    if not gaps or fallback is None:
+    if all(map(_is_spare, gaps)) or fallback is None:
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     if not causes and not _was_interrupted(facts, signed_at(newest)):
