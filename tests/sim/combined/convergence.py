@@ -219,8 +219,8 @@ def _placement_causes(
         site = slot.partition("~")[2].partition(".")[0]
         holders = {each for each in holders if facts.devices[each].site == site}
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))
-    has_moved |= _was_displaced_before_start(facts, slot, allowed)
-    if has_moved and not holders and any(each.replicate for each in group):
+    lacks_data = not holders and any(each.replicate for each in group)
+    if lacks_data and (has_moved or _was_displaced_before_start(facts, slot, allowed)):
         yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
@@ -228,7 +228,9 @@ def _placement_causes(
 
 
 def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> bool:
-    """Return whether an edit may have changed the device of a replica that has never run."""
+    """Return whether a takeover or an edit has moved a replica, which no container may show."""
+    if any((each.kind, each.slot) == ("takeover", slot) for each in facts.simulation.trace.lines):
+        return True
     name = deployment_of(slot)
     revisions = (each for each in facts.revisions.values() if each.name == name)
     workloads = (dict(facts.slots(each)).get(slot) for each in revisions)
