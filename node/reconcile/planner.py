@@ -199,7 +199,7 @@ class _Planner:
         current = self.current[replica.key]
         record = self._record_of(replica)
         job = self.observed.jobs.get(replica.slot)
-        if job is not None:
+        if job is not None and not replica.is_blue:  # an update may turn a service into a job
             inputs = self._replica_input(replica, current, None, record)
             return job_step.plan_job(inputs, job), record
         process_key = current.process_key if current else ""

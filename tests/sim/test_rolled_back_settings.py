@@ -196,3 +196,13 @@ def test_standby_does_not_take_over_a_replica_whose_update_ends_its_failover(wor
     pinned = SERVICE | {"failover": "none", "serves": [80]}
     assert deploy(world, {"db": pinned}, rollout={"healthy_for": "30s"}) == ExitCode.OK
     assert len({each.node for each in world.run_for(30).container_runs}) == 1
+
+
+def test_service_that_becomes_a_job_serves_until_the_promotion(world) -> None:
+    rollout = ROLLOUT | {"strategy": "blue-green", "keep_for": "5s"}
+    job = {"image": SERVICE["image"], "run": {}}
+    for workload in (SERVICE, job):
+        assert deploy(world, {"db": workload}, rollout=rollout) == ExitCode.OK
+    assert [(e.version, e.is_running) for e in world.container_runs] == [(1, True), (2, False)]
+    assert run(world, "rollout promote shop") == ExitCode.OK
+    assert [each.is_running for each in world.run_for(20).container_runs] == [False, False]
