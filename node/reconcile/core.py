@@ -163,7 +163,8 @@ class ReconcilerCore(Struct, kw_only=True):
     def record_start(self, start: Start) -> None:
         """Save that a container starts. This must be the last step before the start."""
         self.agent.rollouts.mark_revision_started(start.slot, start.version)
-        self.runs.mark_started(start.slot, start.version)
+        if start.is_job:  # a job's blue replica may be a service
+            self.runs.mark_started(start.slot, start.version)
 
     def record_success(self, chain: ActionChain, now: float) -> None:
         self.history = outcome.record_actions_succeeded(self.history, chain, now)
