@@ -162,8 +162,8 @@ class RandomOperator:
             line = f"stop {target}"
 
         def is_requested(revision: Deployment) -> bool:
-            scaled = revision.workloads_by_name[workload.name]
-            if count and scaled.every == "site":  # it was stopped
+            scaled = revision.workloads_by_name.get(workload.name)  # a rollback may have removed it
+            if count and scaled and scaled.every == "site":  # it was stopped
                 return count == (scaled.replicas or 1)
             return count == sum(slot.startswith(target) for slot, _ in self._facts.slots(revision))
 
