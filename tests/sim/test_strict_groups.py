@@ -102,3 +102,14 @@ def test_new_member_does_not_try_to_start_before_it_has_a_lease(world) -> None:
     assert deploy(world, GROUP, together=True) == ExitCode.OK
     assert deploy(world, GROUP | {"worker": STRICT}, together=True) == ExitCode.OK
     assert not [each for each in world.trace.lines if each.kind == "failed"]
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_deploy_waits_for_a_site_whose_replica_is_between_two_devices(world) -> None:
+    db = STRICT | {"every": "site"}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    (owner,) = (each.node for each in running(world) if each.slot == "shop/db~a")
+    world.nodes[owner].cut_power()
+    for name in sorted(world.nodes.keys() - {owner}):
+        assert run(world, f"node label {name} role=db") == ExitCode.OK
+    assert deploy(world, {"db": db | {"require": {"role": "db"}}}) == ExitCode.TIMED_OUT

@@ -124,6 +124,9 @@ def _unit(
 
 def is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
     """Return whether the hub has scheduled every replica, or reported why it cannot."""
+    unassigned = {row.slot for row in status.replicas if not row.node}
+    if unassigned - {each.slot for each in status.unplaced}:
+        return False  # a strict replica is between two devices
     placed = [workload_of(each.slot) for each in status.expected]
     failed = [each.workload for each in status.unplaced]
     return all(
