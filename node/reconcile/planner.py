@@ -202,6 +202,10 @@ class _Planner:
         if job is not None and not replica.is_blue:  # an update may turn a service into a job
             inputs = self._replica_input(replica, current, None, record)
             return job_step.plan_job(inputs, job), record
+        before = self.history.get(replica.key, record)
+        if before.subject == UNWANTED_CONTAINER_SUBJECT and replica.key in self.observed.busy:
+            # It was assigned again too late to keep its container, which must not count as healthy.
+            return ReplicaStep(state="stopping", reason="its old container is stopping"), before
         process_key = current.process_key if current else ""
         verdict = self.observed.verdicts.get(process_key)
         excess = self.observed.storage_violations.get(current.id, "") if current else ""

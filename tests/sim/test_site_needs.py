@@ -374,3 +374,13 @@ def test_takeover_after_a_boot_keeps_the_old_revision_during_a_blocked_update(wo
     lost = device_of(world, "migrate").name
     cut_site_power(world, returning=[each for each in NORTH if each != lost])
     assert serving(world.run_for(30))["web"] == [1, 1]
+
+
+def test_start_during_a_slow_stop_follows_the_needs(world, monkeypatch) -> None:
+    assert deploy(world, 1) == ExitCode.OK
+    monkeypatch.setattr(type(world.nodes["n1"].containers), "_stop_duration", lambda *_, **__: 8.0)
+    since = world.kernel.now
+    assert run(world, "stop shop --yes --timeout 1s") == ExitCode.TIMED_OUT
+    assert run(world, "start shop --yes --timeout 100s") == ExitCode.OK
+    assert serving(world) == all_at(3)
+    assert_order(world, since)
