@@ -206,3 +206,14 @@ def test_service_that_becomes_a_job_serves_until_the_promotion(world) -> None:
     assert [(e.version, e.is_running) for e in world.container_runs] == [(1, True), (2, False)]
     assert run(world, "rollout promote shop") == ExitCode.OK
     assert [each.is_running for each in world.run_for(20).container_runs] == [False, False]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_deploy_fails_if_a_drained_device_keeps_the_old_revision(world) -> None:
+    db = SERVICE | {"every": "site"}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    assert run(world, "node drain n2") == ExitCode.OK
+    update = {"db": db | {"env": {"BUILD": "2"}}}
+    assert deploy(world, update, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    assert run(world, "deploy shop.toml --yes --allow-unplaced") == ExitCode.OK
+    assert deploy(world, update, rollout=ROLLOUT, sites=["a"]) == ExitCode.OK

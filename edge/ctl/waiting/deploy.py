@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from edge import rollout_status, rotation_status, secret_rotation
 from edge.api.deployments import Status
+from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output.exits import ExitCode
@@ -16,7 +17,8 @@ from edge.ctl.waiting import stability
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.ctl.waiting.stability import StabilityTracker
 from edge.documents import Deployment, schemas
-from edge.names import Slot
+from edge.model import Workload
+from edge.names import Slot, matches_site
 from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
@@ -56,6 +58,7 @@ class Update(RevisionStep, kw_only=True):
     """None for `rollout watch`, which follows the rollout without further checks."""
     view: RolloutView | None = None
     """The rollout as last seen."""
+    allow_unplaced: bool = False
 
     def progress(self, rows: DeploymentRows, elapsed: float, /) -> Progress:
         view = self._derive_view(rows, elapsed)
@@ -113,9 +116,26 @@ class Update(RevisionStep, kw_only=True):
         problem = outcome.stuck_replicas_problem(view)
         if self.tracker.is_compose and self.is_staged:
             problem = problem or stability.failing_replicas_problem(status)
+        if not self.allow_unplaced:
+            problem = problem or self._omitted_replicas_problem(view, status)
         if problem:
             return Progress("failed", problem)
         return Progress("done", outcome.format_rollout_success(view, f"{elapsed:.1f} s"))
+
+    def _omitted_replicas_problem(self, view: RolloutView, status: Status) -> str:
+        """Describe the replicas that keep an old revision, because the new one has no device.
+
+        The hub does not list them as unschedulable while they run, as on a drained device.
+        """
+        covered = {each.slot for each in view.units}
+        omitted = [
+            f"{row.replica} stays at revision {row.wanted} on {row.node}"
+            for row in status.replicas
+            if row.healthy and 0 < row.wanted < view.version and row.slot not in covered
+            if any(_requires_replica(each, row) for each in self.deployment.workloads)
+        ]
+        why = f"{join_truncated(omitted)}; see `edgectl ps {status.name}`"
+        return f"cannot schedule all of {status.name}: {why}" if omitted else ""
 
     @property
     def is_staged(self) -> bool:
@@ -138,6 +158,14 @@ class Update(RevisionStep, kw_only=True):
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
         return math.inf if self.is_staged and not is_done else DEFAULT_TIMEOUT
+
+
+def _requires_replica(workload: Workload, row: ReplicaRow) -> bool:
+    """Return whether a workload needs a replica, whatever the devices and the load."""
+    if slot_kinds.is_per_device(workload) or slot_kinds.is_autoscaled_replica(workload, row.slot):
+        return False
+    is_at_site = not workload.every or matches_site(workload.sites, row.site)
+    return is_at_site and slot_kinds.workload_has_replica(workload, row.slot)
 
 
 class Scheduling(RevisionStep, kw_only=True):
@@ -269,7 +297,7 @@ def deploy_steps(
     """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
     tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
     steps = [
-        Update(deployment=deployment, tracker=tracker),
+        Update(deployment=deployment, tracker=tracker, allow_unplaced=allow_unplaced),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced),
     ]
     is_handover = before is not None and before.scope != deployment.scope
