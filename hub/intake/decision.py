@@ -170,6 +170,7 @@ def apply_scheduling_decision(
         state.add_hub_signed_document(item.document, item.digest, item.envelope)
     state.planned_at.update(decision.site_plans.signed_at)
     state.slot_owners.update(decision.plan.slot_owners)
+    state.finished_runs = decision.plan.finished_runs
     state.placed = dict(decision.deployments)
     state.rollout_records.update(decision.rollout_records)
     if decision.rolled_back is not None:
@@ -289,6 +290,7 @@ def _schedule(
         statuses=snapshot.statuses,
         last=state.assignments,
         slot_owners=state.slot_owners,
+        finished_runs=state.finished_runs,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
         reported_terms=takeovers.highest_reported_terms(snapshot.reports),

@@ -100,6 +100,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """Replicas of drained devices that their neighbours will take over."""
     reports: Iterable[Report] = ()
     """The last report of each device, including revoked and replaced ones."""
+    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
+    """The previous decision's `AssignmentChanges.finished_runs`."""
 
 
 class AssignmentChanges(Struct, frozen=True, kw_only=True):
@@ -113,6 +115,8 @@ class AssignmentChanges(Struct, frozen=True, kw_only=True):
     """At-most-once replicas that may not move yet, each with its target device and the reason."""
     deferred: Mapping[Slot, NodeName] = field(default_factory=dict)
     """New replicas that a rollout has not reached yet, and their future devices."""
+    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
+    """The last finished run of each job that is between two devices, so that none reports it."""
     is_handing_over: bool = False
     """Whether any replica's move is waiting for a status report from a device."""
 
@@ -148,6 +152,11 @@ def compute_assignment_changes(
         taken_over=taken_over,
         waiting=waiting,
         deferred=deferred,
+        finished_runs={
+            slot: ended
+            for slot in {*waiting, *current.finished_runs} - places.keys()
+            if _spec_for(desired, slot) and (ended := _last_finished_run(current, previous, slot))
+        },
         is_handing_over=bool(lingering or current.handed_over or waiting),
     )
 
@@ -455,10 +464,16 @@ def _with_finished_runs(
     nodes = previous.get(Slot(place.slot), {})
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
+    ended = _last_finished_run(current, previous, Slot(place.slot))
+    return msgspec.structs.replace(place, ended=ended)
+
+
+def _last_finished_run(current: CurrentPlacement, previous: PreviousPlacements, slot: Slot) -> int:
+    nodes = previous.get(slot, {})
     holders = (current.statuses[each] for each in nodes if each in current.statuses)
     replicas = (status for holder in holders for status in holder.replicas)
-    ended = (status.ended for status in replicas if status.slot == place.slot)
-    return msgspec.structs.replace(place, ended=max(ended, default=0))
+    ended = (status.ended for status in replicas if status.slot == slot)
+    return max([current.finished_runs.get(slot, 0), *ended])
 
 
 def _kept_during_drain(

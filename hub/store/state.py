@@ -115,6 +115,8 @@ class HubState(Struct, kw_only=True):
     """The IDs of each device's recent daemon runs, by device ID."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """The latest signed list of replicas for each device, by device ID."""
+    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
+    """The last finished run of each at-most-once job that is moving; it is not stored."""
     slot_owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     seq_floors: dict[str, int] = field(default_factory=dict)
     """The sequence numbers of damaged replica assignments and failover plans, never to be reused.

@@ -113,3 +113,13 @@ def test_deploy_waits_for_a_site_whose_replica_is_between_two_devices(world) -> 
     for name in sorted(world.nodes.keys() - {owner}):
         assert run(world, f"node label {name} role=db") == ExitCode.OK
     assert deploy(world, {"db": db | {"require": {"role": "db"}}}) == ExitCode.TIMED_OUT
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+@pytest.mark.parametrize("together", [False, True])
+def test_finished_job_is_not_repeated_at_another_site(world, together) -> None:
+    job = {"image": SERVICE["image"], "failover": "strict", "run": {}}
+    assert deploy(world, {"db": STRICT, "alter": job}, together=together) == ExitCode.OK
+    (first,) = (each for each in world.container_runs if each.attempt)
+    assert run(world, f"node drain {first.node} --wait --timeout 60s") == ExitCode.OK
+    assert [each for each in world.run_for(20).container_runs if each.attempt] == [first]
