@@ -76,8 +76,8 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
     newest = max(recorded, key=lambda each: (each.term, each.device))
     if any(not each.device for each in recorded):  # one replica was given up
         ownership.owners[slots[0]] = ReplicaOwner(device="", term=newest.term)
-    else:
-        ownership.owners.setdefault(slots[0], newest)
+    elif ownership.owners.setdefault(slots[0], newest).term < newest.term:
+        ownership.owners[slots[0]] = newest  # a new group must not lower a member's term
 
 
 def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:

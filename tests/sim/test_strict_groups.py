@@ -123,3 +123,13 @@ def test_finished_job_is_not_repeated_at_another_site(world, together) -> None:
     (first,) = (each for each in world.container_runs if each.attempt)
     assert run(world, f"node drain {first.node} --wait --timeout 60s") == ExitCode.OK
     assert [each for each in world.run_for(20).container_runs if each.attempt] == [first]
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_new_group_keeps_the_highest_term_of_its_members(world) -> None:
+    workloads = {"db": SERVICE, "web": SERVICE}
+    assert deploy(world, workloads) == ExitCode.OK
+    device = world.nodes["n1"]
+    device.daemon.site.failover.ownership.raise_term("shop/web.1", 7)
+    assert deploy(world, workloads, together=True) == ExitCode.OK
+    assert device.daemon.site.failover.ownership.current_term("shop/web.1") >= 7
