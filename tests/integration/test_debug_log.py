@@ -3,10 +3,11 @@
 import base64
 
 from edge import debug_log
+from tests.support import labs
 
 SECRET = "correct-horse-battery-staple"
 MANIFEST = """
-name = "vault"
+name = "shop"
 
 [workload.web]
 image = "REGISTRY/web:1"
@@ -17,15 +18,15 @@ secrets = { password = "$PASSWORD" }
 """
 
 
-def test_the_debug_log_shows_requests_but_no_secrets(lab_pool, monkeypatch):
+def test_the_debug_log_shows_requests_but_no_secrets(tmp_path, monkeypatch):
     monkeypatch.setenv(debug_log.LOG_LEVEL_ENV_VAR, "debug")
-    with lab_pool.lease(__file__, nodes=1) as lab:
+    with labs.lab(tmp_path, "--nodes", "1") as lab:
         monkeypatch.delenv(debug_log.LOG_LEVEL_ENV_VAR)
         flag = ("--log-level", "debug")
-        set_secret = ("secret", "set", "vault/password", "--from-file", "-", "--yes")
+        set_secret = ("secret", "set", "shop/password", "--from-file", "-", "--yes")
         client_log = lab.edgectl(*flag, *set_secret, given=SECRET).stderr
-        client_log += lab.edgectl("deploy", lab.manifest("vault", MANIFEST), "--yes", *flag).stderr
-        shell = lab.edgectl("exec", *flag, "vault/web", "--", "sh", "-c", "echo $PASSWORD")
+        client_log += lab.edgectl("deploy", lab.manifest("shop", MANIFEST), "--yes", *flag).stderr
+        shell = lab.edgectl("exec", *flag, "shop/web", "--", "sh", "-c", "echo $PASSWORD")
         assert shell.stdout.strip() == SECRET
         client_log += shell.stderr
         assert "DEBUG" not in lab.edgectl("ps").stderr

@@ -16,8 +16,9 @@ from tests.support.labs import Lab, wait
 
 GROUPS = (
     ("test_apply", "test_functions", "test_networking", "test_hub_proxy", "test_data"),
-    ("test_runs", "test_failover", "test_staged_deploy", "test_browser"),
-    ("test_debug_log", "test_blue_green", "test_workloads", "test_host_access"),
+    ("test_runs", "test_failover"),
+    ("test_staged_deploy", "test_browser"),
+    ("test_blue_green", "test_workloads", "test_host_access"),
 )
 """The files that share one lab, in the order in which they run.
 
