@@ -109,6 +109,16 @@ def telemetry_past(fleet: FleetName, node: NodeName) -> str:
     return f"{root(fleet)}/nodes/{node}/telemetry/past"
 
 
+def telemetry_series(fleet: FleetName, node: NodeName) -> str:
+    """Return the topic of a node's application metrics, with times and sensor names."""
+    return f"{root(fleet)}/nodes/{node}/telemetry/series"
+
+
+def stored(fleet: FleetName, node: NodeName) -> str:
+    """Return the topic on which the hub acknowledges a node's application metrics."""
+    return f"{root(fleet)}/nodes/{node}/stored"
+
+
 def versions(fleet: FleetName, node: NodeName) -> str:
     """Return the topic of a node's current and newest release, for Home Assistant."""
     return f"{root(fleet)}/nodes/{node}/versions"

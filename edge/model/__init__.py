@@ -17,6 +17,7 @@ from msgspec import Meta, json
 
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
+from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
 from edge.model.replication import Replicate
 from edge.model.value import INFORMATIONAL, KEEPS_CONTAINER
 from edge.model.value import Since as Since
@@ -521,6 +522,10 @@ class Workload(Value, frozen=True):
         dict[Short, ValueTable], Meta(max_length=64), Since(12, called="[values]")
     ] = {}
     """The entries of the manifest's ``[values]`` that the placeholders use."""
+    collect: Annotated[tuple[Collect, ...], Meta(max_length=16), Since(12), KEEPS_CONTAINER] = ()
+    alerts: Annotated[dict[Name, AlertRule], Meta(max_length=64), Since(12), KEEPS_CONTAINER] = {}
+    stale_after: Annotated[Seconds, Since(12), KEEPS_CONTAINER] = DEFAULT_STALE_AFTER
+    """Seconds for which a reading counts as the current value of its series."""
 
     @property
     def images(self) -> tuple[Image, ...]:

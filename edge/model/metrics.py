@@ -1,0 +1,36 @@
+"""The signed settings of a workload's application metrics: MQTT sources and alert rules."""
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from edge.model.value import Value
+from edge.names import Seconds, Short, Text
+
+DEFAULT_STALE_AFTER = 900.0
+
+
+class Collect(Value, frozen=True):
+    """An MQTT subscription whose messages the device records as readings."""
+
+    topic: Text
+    """As in `Run.topic`. The levels that its wildcards match are the sensor's name."""
+    values: Annotated[dict[Short, Short], Meta(max_length=32)]
+    """Metric name → the dotted path of a JSON field, or ``.`` for the whole payload."""
+    username: Short = ""
+    password_secret: Short = ""
+    ca_file: Text = ""
+
+
+class AlertRule(Value, frozen=True):
+    """The limits of one metric, and how long its sensors may be silent."""
+
+    metric: Short
+    sensors: Annotated[tuple[Short, ...], Meta(max_length=128)] = ()
+    """Sensor names, in which ``*`` matches any text; empty means all sensors."""
+    above: float | None = None
+    below: float | None = None
+    duration: Seconds = 0.0
+    """How long a value must stay beyond a limit: the manifest's ``for``."""
+    missing_for: Seconds = 0.0
+    """How long a sensor may be silent; 0 means for ever."""

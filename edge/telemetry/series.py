@@ -1,0 +1,90 @@
+"""Application metrics as time series, and the two MQTT messages that carry them to the hub.
+
+A device keeps each `SeriesBatch` until a `StoredBatches` message names it. The hub sends that
+after its commit. A batch may therefore arrive twice, and storing it again changes nothing.
+"""
+
+from typing import Annotated, NamedTuple
+
+from msgspec import Meta, Struct
+
+from edge.units import DAY, MINUTE
+
+SERIES_PER_DEVICE_MAX = 128
+SENSOR_NAME_MAX = 64
+BATCH_MAX_BYTES = 16 * 1024
+READING_AGE_MAX = 14 * DAY
+READING_LEAD_MAX = 10 * MINUTE
+"""How far a reading's time may be in the future."""
+STALE_WINDOWS_MIN = 3
+"""A value stays current for at least this many windows, whatever ``stale_after`` says."""
+
+BatchId = Annotated[str, Meta(max_length=32)]
+
+
+class SeriesKey(NamedTuple):
+    """The identity of a series."""
+
+    source: str
+    """The replica ID, such as ``cold/mqtt~north``, so that a series continues after a failover.
+
+    Several numbered replicas on a device share a socket, and use ``deployment/workload@device``.
+    """
+    sensor: str
+    """Empty if the reading named no sensor."""
+    name: str
+    """The metric's name, without the ``app_`` prefix."""
+
+
+class SeriesPoint(NamedTuple):
+    """The readings of one series in one window."""
+
+    at: int
+    """The start of the window, in seconds since the epoch; a multiple of `seconds`."""
+    seconds: int
+    low: float
+    last: float
+    high: float
+    is_approximate: bool = False
+    """Whether the time is an estimate, because the device never learnt the time in that boot."""
+
+
+class BatchSeries(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The points of one series in a batch."""
+
+    of: str
+    sensor: str = ""
+    name: str
+    points: tuple[tuple[int, float, float, float], ...]
+    """Seconds after the batch's ``at``, then the minimum, the last value and the maximum."""
+
+    @property
+    def key(self) -> SeriesKey:
+        return SeriesKey(self.of, self.sensor, self.name)
+
+
+class SeriesBatch(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Points from one device. A batch without series only asks for an answer."""
+
+    id: BatchId
+    at: int = 0
+    for_s: int = 0
+    """The length of each window in seconds."""
+    every_s: int = 0
+    """Seconds between the device's batches, if that is longer than a window."""
+    approximate: bool = False
+    backlog: bool = False
+    """Whether the device has more points that the hub has not stored."""
+    series: tuple[BatchSeries, ...] = ()
+
+
+class StoredBatches(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The hub's answer: the batches that the device may delete, and the hub's time."""
+
+    ids: tuple[BatchId, ...]
+    now: float
+
+
+def is_sensor_name(name: str) -> bool:
+    """Return whether a text may name a sensor."""
+    return len(name) <= SENSOR_NAME_MAX and name.isprintable()
