@@ -15,6 +15,7 @@ from edge import folders, units
 from edge.documents import Deployment
 from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, ValueTable, Volume, Workload
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
+from edge.model.metrics import AlertRule, Collect
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import format_host_for_url, join_truncated, pluralise
 
@@ -155,6 +156,20 @@ def format_ulimit(value: Ulimit) -> str:
     return f"{{ soft = {value.soft}, hard = {value.hard} }}"
 
 
+def alert_rule_table(rule: AlertRule) -> dict[str, object]:
+    """Return the keys of an alert rule as a manifest has them."""
+    table: dict[str, object] = {"metric": rule.metric}
+    if rule.sensors:
+        table["sensors"] = rule.sensors
+    for key, limit in (("above", rule.above), ("below", rule.below)):
+        if limit is not None:
+            table[key] = int(limit) if limit % 1 == 0 else limit
+    for key, seconds in (("for", rule.duration), ("missing_for", rule.missing_for)):
+        if seconds:
+            table[key] = units.format_exact_duration(seconds)
+    return table
+
+
 def format_wave(value: Wave) -> str:
     """Format a rollout wave: its named sites or devices, then its percentage."""
     names = join_truncated(value.sites or value.nodes)
@@ -213,6 +228,9 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
             leaves[path] = child
     if isinstance(value, Workload) and value.disk:
         leaves["qemu"] = leaves.pop("image")
+    if isinstance(value, Workload):
+        del leaves["collect"]
+        leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})
     if isinstance(value, Rollout):
         leaves["waves"] = leaves.pop("written_waves") or value.waves
     return leaves
@@ -228,7 +246,11 @@ def _flatten_values(key: str, table: ValueTable) -> dict[str, object]:
 
 
 def _entries(value: object) -> Iterator[tuple[str, object]]:
-    if isinstance(value, msgspec.Struct):
+    if isinstance(value, AlertRule):
+        yield from alert_rule_table(value).items()
+    elif isinstance(value, Collect):
+        yield from ((key, each) for key, each in msgspec.structs.asdict(value).items() if each)
+    elif isinstance(value, msgspec.Struct):
         yield from msgspec.structs.asdict(value).items()
     elif isinstance(value, Mapping):
         yield from value.items()
@@ -278,6 +300,7 @@ BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm
 DURATION_FIELD_PATHS = (
     "lease",
     "stop_after",
+    "stale_after",
     "window.lasts",
     "window.spread",
     "busy.timeout",

@@ -74,7 +74,10 @@ def resolve_secrets(workload: Workload, site: str, node: str) -> Workload:
     if run and run.password_secret:
         run = replace(run, password_secret=resolve(run.password_secret))
     secrets = {resolve(name): target for name, target in workload.secrets.items()}
-    return replace(workload, secrets=secrets, secrets_per={}, run=run)
+    collect = tuple(
+        replace(entry, password_secret=resolve(entry.password_secret)) for entry in workload.collect
+    )
+    return replace(workload, secrets=secrets, secrets_per={}, run=run, collect=collect)
 
 
 def group_by_secret(names: Iterable[str]) -> dict[tuple[str, str], list[str]]:

@@ -19,6 +19,7 @@ from edge.manifest import (
     rollout,
     scalars,
     secret_table,
+    sections,
     values,
     workloads,
 )
@@ -99,8 +100,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
     texts = values.read_values(root)
     drafts = [values.with_values(e, texts, place.at("workload", e.name, "env")) for e in drafts]
     for draft in drafts:
-        if problem := _broker_problem(draft.template, drafts):
-            raise place.at("workload", draft.name, "run", "topic").error(problem)
+        _check_brokers(draft.template, drafts, place.at("workload", draft.name))
     is_together = root.read("together", scalars.parse_bool, default=False)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
@@ -160,28 +160,32 @@ def _check_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -
         virtual_machines.check_shared_disks(machines, is_together=is_together)
 
 
-def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
-    """Return why an MQTT-triggered job (a function) could never reach its broker, or ""."""
-    if function.run is None or not function.run.topic:
-        return ""
-    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
+def _check_brokers(workload: Workload, drafts: list[Draft], place: Place) -> None:
+    for path, subscription in sections.mqtt_subscriptions(workload):
+        if problem := _broker_problem(workload, subscription.topic, drafts):
+            raise place.at(*path, "topic").error(problem)
 
-    source = mqtt_trigger.parse_trigger_url(function.run.topic)
+
+def _broker_problem(workload: Workload, url: str, drafts: list[Draft]) -> str:
+    """Return why a workload's subscription could never reach its broker, or ""."""
+    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a subscription
+
+    source = mqtt_trigger.parse_trigger_url(url)
     host = source.host
     if source.has_non_service_host:
         return ""
-    known = {callee.partition("/")[2] for callee in function.calls}
+    known = {callee.partition("/")[2] for callee in workload.calls}
     for draft in drafts:
         if draft.template.serves or draft.template.networks or draft.is_exposed:
             known |= {draft.name, *draft.template.aliases}
     problem = f"cannot subscribe to {host}"
     if host in known:
         advice = 'with network = "none"; leave `network` out'
-        return f"{problem} {advice}" if function.network == "none" else ""
+        return f"{problem} {advice}" if workload.network == "none" else ""
     if any(draft.name == host for draft in drafts):
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
     advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
-    return f"{problem}: {function.name} has no access to a workload of that name; {advice}"
+    return f"{problem}: {workload.name} has no access to a workload of that name; {advice}"
 
 
 def _shared_network_problem(workload: Workload, drafts: list[Draft], *, is_together: bool) -> str:

@@ -1,10 +1,12 @@
 """Parses a workload's nested settings: resources, health check, job schedule and others."""
 
 import re
+from collections.abc import Iterator
 
 from edge import virtual_machines
 from edge.manifest import converters, cron, kernel, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
+from edge.manifest.line_numbers import KeyPath
 from edge.model import (
     NO_TIMEOUT,
     Busy,
@@ -19,7 +21,9 @@ from edge.model import (
     Run,
     Security,
     Serve,
+    Workload,
 )
+from edge.model.metrics import Collect
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.rollout import crontab
@@ -74,13 +78,8 @@ JOB_KEY_HINTS = {
 """Hints for invalid keys in a job's ``run`` table, such as those of Kubernetes and Nomad."""
 JOB_TRIGGER_KEYS = ("at", "called", "topic", "http")
 HTTP_METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
-REQUIRED_JOB_KEYS = {
-    "methods": "http",
-    "username": "topic",
-    "password_secret": "username",
-    "ca_file": "topic",
-}
-"""A key of the ``run`` table → the key that it requires."""
+REQUIRED_BROKER_KEYS = {"username": "topic", "password_secret": "username", "ca_file": "topic"}
+"""A key of ``run`` or ``collect`` → the key that it requires."""
 KEYS_INVALID_FOR_JOBS = {
     "health": "a job's exit code decides its success",
     "busy": "a running job always delays a reboot",
@@ -256,13 +255,29 @@ def _read_job_timeout(run: TomlTable) -> float:
 
 def _check_trigger_options(run: TomlTable, job: Run) -> None:
     """Raise if an option of a function's trigger has no effect."""
-    for key, required in REQUIRED_JOB_KEYS.items():
-        if key in run and not run.content.get(required):
-            raise run.error(key, f"cannot use `{key}` without `{required}`: add it to `run`")
+    if "methods" in run and not job.http:
+        raise run.error("methods", "cannot use `methods` without `http`: add it to `run`")
     if "methods" in run and not job.methods:
         raise run.error("methods", 'cannot use an empty list: write methods = ["POST"]')
-    if job.ca_file and not job.topic.startswith("mqtts://"):
-        raise run.error("ca_file", "cannot use `ca_file` without TLS: start `topic` with mqtts://")
+    check_broker_options(run)
+
+
+def check_broker_options(table: TomlTable) -> None:
+    """Raise if a login or TLS option of an MQTT subscription has no effect."""
+    for key, required in REQUIRED_BROKER_KEYS.items():
+        if key in table and not table.content.get(required):
+            raise table.error(key, f"cannot use `{key}` without `{required}`: add it")
+    if "ca_file" in table and not str(table.content["topic"]).startswith("mqtts://"):
+        advice = "start `topic` with mqtts://"
+        raise table.error("ca_file", f"cannot use `ca_file` without TLS: {advice}")
+
+
+def mqtt_subscriptions(workload: Workload) -> Iterator[tuple[KeyPath, Run | Collect]]:
+    """Yield the tables of a workload that subscribe to a broker, each with its key path."""
+    if workload.run and workload.run.topic:
+        yield ("run",), workload.run
+    for index, entry in enumerate(workload.collect):
+        yield ("collect", index), entry
 
 
 def read_operating_hours(table: TomlTable) -> Hours | None:

@@ -10,6 +10,7 @@ from edge.manifest import (
     kernel,
     local_mounts,
     log_forwarding,
+    metrics,
     mounts,
     readers,
     replication,
@@ -329,6 +330,27 @@ WORKLOAD_FIELDS = {
         BOOLEAN,
         "Let the workload publish custom metrics. Default: false.",
         parse=scalars.parse_bool,
+        bundle="value",
+    ),
+    "collect": Field(
+        list_of(table_of(metrics.COLLECT, required=("topic", "values"))),
+        "MQTT topics whose messages the device records as metrics.",
+        read=metrics.read_collect,
+        bundle=disclosures(metrics.COLLECT),
+    ),
+    "alerts": Field(
+        map_of(
+            table_of(metrics.ALERT, required=("metric",))
+            | {"anyOf": [{"required": [key]} for key in metrics.CONDITION_KEYS]}
+        ),
+        "Alert rules for the workload's metrics, by name.",
+        read=metrics.read_alerts,
+        bundle={"*": disclosures(metrics.ALERT)},
+    ),
+    "stale_after": Field(
+        DURATION,
+        'How long a reading counts as the current value. Default: "15m".',
+        read=metrics.read_stale_after,
         bundle="value",
     ),
     "serves": Field(

@@ -168,17 +168,17 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
 
 
 def _check_broker_credentials(table: TomlTable, workload: Workload) -> None:
-    """Raise if a function's broker login names a secret or a file that the workload lacks."""
-    run = workload.run
-    if run and run.password_secret and run.password_secret not in workload.secrets:
-        problem = "cannot find this name in the workload's `secrets`"
-        advice = 'write the name of a secret, such as "mqtt", not the password itself, and add '
-        advice += 'secrets = { mqtt = "/run/secrets/mqtt" }'
-        raise table.place.at("run", "password_secret").error(f"{problem}: {advice}")
-    if run and run.ca_file and all(e.target != run.ca_file for e in config_files.read_files(table)):
-        problem = f"cannot find {run.ca_file} in the workload's `files`"
-        advice = f'add files = {{ "{run.ca_file}" = "ca.pem" }}'
-        raise table.place.at("run", "ca_file").error(f"{problem}: {advice}")
+    """Raise if a broker login names a secret or a file that the workload lacks."""
+    for path, login in sections.mqtt_subscriptions(workload):
+        if login.password_secret and login.password_secret not in workload.secrets:
+            problem = "cannot find this name in the workload's `secrets`"
+            advice = 'write the name of a secret, such as "mqtt", not the password itself, and add '
+            advice += 'secrets = { mqtt = "/run/secrets/mqtt" }'
+            raise table.place.at(*path, "password_secret").error(f"{problem}: {advice}")
+        if login.ca_file and all(e.target != login.ca_file for e in config_files.read_files(table)):
+            problem = f"cannot find {login.ca_file} in the workload's `files`"
+            advice = f'add files = {{ "{login.ca_file}" = "ca.pem" }}'
+            raise table.place.at(*path, "ca_file").error(f"{problem}: {advice}")
 
 
 def _round_trip(table: TomlTable, template: Workload) -> Workload:

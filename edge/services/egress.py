@@ -99,6 +99,9 @@ def workload_destinations(workload: Workload) -> dict[str, Endpoint]:
     if run and run.topic:
         source = mqtt_trigger.parse_trigger_url(run.topic)
         named["run.topic"] = (source.host, source.port)
+    for index, entry in enumerate(workload.collect):
+        source = mqtt_trigger.parse_trigger_url(entry.topic)
+        named[f"collect[{index}].topic"] = (source.host, source.port)
     return {key: endpoint for key, endpoint in named.items() if endpoint[0]}
 
 
@@ -140,7 +143,7 @@ def denied_destinations(deployment: Deployment, *, has_host_access: bool) -> Ite
                 ),
                 published=published_ports(mapped, LOOPBACK),
             )
-            is_localhost = host.lower() == "localhost" and key != "run.topic"
+            is_localhost = host.lower() == "localhost" and not key.endswith(".topic")
             try:
                 expected.permitted_endpoint(LOOPBACK if is_localhost else host, port)
             except ValueError:

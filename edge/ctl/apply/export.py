@@ -126,6 +126,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),
+        "alerts": {k: revision_diff.alert_rule_table(v) for k, v in workload.alerts.items()},
         "needs": [*workload.needs, *table.pop("site_needs", ())],
         "replicate": _replicate(workload.replicate) if workload.replicate else None,
         "env": workload.env if workload.values else _escaped(workload.env),

@@ -24,6 +24,7 @@ from edge.model import (
     Workload,
 )
 from edge.model.folders import Folder, Mount, Permissions
+from edge.model.metrics import AlertRule, Collect
 from edge.model.replication import Replicate
 from edge.names import NodeName, Slot
 from edge.placement import Placement, Unmatched, Unplaced
@@ -118,6 +119,9 @@ NON_DEFAULTS = {
     "hosts": {"till": "192.0.2.1"},
     "log": Log(keep="memory"),
     "telemetry": True,
+    "collect": (Collect("mqtt://broker.lan/+", {"temp_c": "."}),),
+    "alerts": {"warm": AlertRule("temp_c", above=8.0)},
+    "stale_after": 60.0,
     "run": Run(retries=1),
     "needs": ("db",),
     "hours": Hours(opens="0 8 * * *", lasts=3600.0),
@@ -171,7 +175,7 @@ def test_slot_is_unchanged_exactly_if_the_device_keeps_its_container(field):
 NON_CONTAINER_FIELDS = [
     *("replicas", "prefer", "sites", "failover", "health"),
     *("serves", "accepts", "publish", "reach", "load_balancing", "logs_to"),
-    *("deploy_keys", "deploy_key_uploads"),
+    *("deploy_keys", "deploy_key_uploads", "collect", "alerts", "stale_after"),
 ]
 
 

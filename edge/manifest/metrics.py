@@ -1,0 +1,182 @@
+"""Parses and validates a workload's ``collect``, ``alerts`` and ``stale_after``."""
+
+from edge.manifest import converters, fields, scalars, sections, subtables
+from edge.manifest.declarations import DURATION, TEXT, Field, Schema, list_of, map_of
+from edge.manifest.fields import TomlTable
+from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
+from edge.text_utils import join_truncated
+from edge.units import DAY, MINUTE
+
+MAX_VALUES = 32  # `Collect.values`
+MAX_RULES = 64  # `Workload.alerts`
+MAX_DURATION = 7 * DAY
+MAX_LIMIT = 2.0**53  # the largest value of a metric
+NUMBER: Schema = {"type": "number"}
+
+COLLECT = {
+    "topic": Field(
+        TEXT,
+        'The broker and topic: "mqtt://mqtt/zigbee2mqtt/+". The wildcards name the sensor.',
+        bundle="origin",
+    ),
+    "values": Field(
+        {**map_of(TEXT), "minProperties": 1},
+        'The metrics, as name = "path.of.field", or name = "." for the whole payload.',
+        bundle={"*": "value"},
+    ),
+    **{key: subtables.RUN[key] for key in ("username", "password_secret", "ca_file")},
+}
+ALERT = {
+    "metric": Field(TEXT, "The name of the metric.", bundle="value"),
+    "sensors": Field(
+        list_of(TEXT), 'The sensors, such as "freezer-*". Default: all.', bundle="value"
+    ),
+    "above": Field(NUMBER, "Alert if the value is above this limit.", bundle="value"),
+    "below": Field(NUMBER, "Alert if the value is below this limit.", bundle="value"),
+    "for": Field(DURATION, "How long the value must stay beyond a limit. Default: 0."),
+    "missing_for": Field(DURATION, "Alert if a sensor is silent for this long.", bundle="value"),
+    "duration": Field(bundle="value"),
+}
+CONDITION_KEYS = ("above", "below", "missing_for")
+COLLECT_KEYS = dict.fromkeys(COLLECT, "") | {"password": sections.JOB_KEY_HINTS["password"]}
+ALERT_KEYS = dict.fromkeys(ALERT, "") | {
+    "duration": "write `for`",
+    "max": "write `above`",
+    "min": "write `below`",
+}
+
+
+def read_collect(workload: TomlTable) -> tuple[Collect, ...]:
+    place = workload.place.at("collect")
+    items = workload.content.get("collect", [])
+    if isinstance(items, dict):
+        header = f"[[{fields.format_path(place.path)}]]"
+        raise place.error(f"cannot use a single table: write a list, such as with {header}")
+    entries: list[Collect] = []
+    for index, item in enumerate(fields.expect_list(items, place)):
+        entry = _read_subscription(fields.checked_table(item, place.at(index), COLLECT_KEYS))
+        if entry in entries:
+            raise place.at(index).error("cannot have the same entry twice: remove one")
+        entries.append(entry)
+    return tuple(entries)
+
+
+def _read_subscription(table: TomlTable) -> Collect:
+    _require(table, "topic", '"mqtt://mqtt/zigbee2mqtt/+"')
+    _require(table, "values", '{ temp_c = "temperature" }')
+    entry = Collect(
+        topic=table.read("topic", _parse_topic, ""),
+        values=table.read_map("values", _parse_metric, _parse_field_path, MAX_VALUES),
+        username=table.read("username", scalars.parse_text, ""),
+        password_secret=table.read("password_secret", scalars.parse_text, ""),
+        ca_file=table.read("ca_file", converters.parse_path, ""),
+    )
+    sections.check_broker_options(table)
+    return entry
+
+
+def read_alerts(workload: TomlTable) -> dict[str, AlertRule]:
+    _check_has_metrics(workload, "alerts")
+    collected = sorted({name for entry in read_collect(workload) for name in entry.values})
+    rules = {}
+    for name, item, place in workload.read_entries("alerts", MAX_RULES):
+        if name in ALERT and not isinstance(item, dict):
+            header = f"[{fields.format_path(workload.place.path)}.alerts.NAME]"
+            raise place.error(f"cannot use a rule without a name: write it under {header}")
+        fields.convert_or_raise_at(name, converters.parse_name, place)
+        rule = _read_rule(fields.checked_table(item, place, ALERT_KEYS))
+        if rule.metric not in collected and not workload.content.get("telemetry"):
+            advice = f"`collect` has only {join_truncated(collected)}"
+            raise place.at("metric").error(f"cannot find the metric {rule.metric}: {advice}")
+        rules[name] = rule
+    return rules
+
+
+def _read_rule(table: TomlTable) -> AlertRule:
+    _require(table, "metric", '"temp_c"')
+    parse_limit = scalars.number_parser(-MAX_LIMIT, MAX_LIMIT)
+    rule = AlertRule(
+        metric=table.read("metric", _parse_metric, ""),
+        sensors=table.read_list("sensors", _parse_sensor),
+        above=table.read("above", parse_limit, None),
+        below=table.read("below", parse_limit, None),
+        duration=table.read_seconds("for", (0.0, MAX_DURATION)),
+        missing_for=table.read_seconds("missing_for", (MINUTE, MAX_DURATION)),
+    )
+    if not any(key in table for key in CONDITION_KEYS):
+        advice = "add `above`, `below` or `missing_for`"
+        raise table.place.error(f"cannot use a rule without a condition: {advice}")
+    if rule.duration and rule.above is None and rule.below is None:
+        raise table.error("for", "cannot use `for` without a limit: add `above` or `below`")
+    if rule.above is not None and rule.below is not None and rule.below >= rule.above:
+        advice = "`below` must be less than `above`, as the values between them are normal"
+        raise table.error("below", f"cannot use these limits: {advice}")
+    if "sensors" in table and not rule.sensors:
+        raise table.error("sensors", "cannot use an empty list: leave it out for all sensors")
+    return rule
+
+
+def read_stale_after(workload: TomlTable) -> float:
+    _check_has_metrics(workload, "stale_after")
+    return workload.read_seconds("stale_after", (MINUTE, MAX_DURATION), DEFAULT_STALE_AFTER)
+
+
+def _check_has_metrics(workload: TomlTable, key: str) -> None:
+    content = workload.content
+    if content.get(key) and not (content.get("telemetry") or content.get("collect")):
+        advice = "add `collect`, or telemetry = true"
+        raise workload.error(key, f"cannot use `{key}` in a workload without metrics: {advice}")
+
+
+def _require(table: TomlTable, key: str, example: str) -> None:
+    if not table.content.get(key):
+        raise table.error(key, f"cannot leave out `{key}`: write {key} = {example}")
+
+
+def _parse_topic(value: object) -> str:
+    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have metrics
+
+    url = _parse_literal(value)
+    topic = mqtt_trigger.parse_trigger_url(url).topic
+    if topic.startswith("$share/"):
+        raise scalars.invalid_value_error(topic, "a shared subscription would miss readings")
+    if "+" not in topic and "#" not in topic:
+        _parse_sensor(topic)
+    return url
+
+
+def _parse_metric(value: object) -> str:
+    from edge.telemetry import keys  # noqa: PLC0415 - few manifests have metrics
+
+    name = scalars.parse_text(value)
+    if not keys.CUSTOM_METRIC_PATTERN.fullmatch(name):
+        advice = "a metric's name begins with a letter and has at most 40 of a-z, 0-9 and _"
+        raise scalars.invalid_value_error(name, advice)
+    if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
+        raise scalars.invalid_value_error(name, "a metric's name cannot end in _min or _max")
+    return name
+
+
+def _parse_sensor(value: object) -> str:
+    from edge.telemetry import series  # noqa: PLC0415 - few manifests have metrics
+
+    name = _parse_literal(value)
+    if not series.is_sensor_name(name):
+        advice = f"a sensor's name has at most {series.SENSOR_NAME_MAX} printable characters"
+        raise scalars.invalid_value_error(name, advice)
+    return name
+
+
+def _parse_field_path(value: object) -> str:
+    path = scalars.parse_text(_parse_literal(value), scalars.MAX_SHORT_TEXT_CHARS)
+    if path != "." and ({"", "$", "*"} & set(path.split(".")) or "[" in path):
+        advice = 'write a path such as "ENERGY.Power" or "probes.0", or "." for the whole payload'
+        raise scalars.invalid_value_error(path, advice)
+    return path
+
+
+def _parse_literal(value: object) -> str:
+    text = scalars.parse_text(value)
+    if "@{" in text:
+        raise ValueError("cannot use a @{…} placeholder here: write the text itself")
+    return text
