@@ -12,7 +12,7 @@ import hub.cli
 import node.cli
 from edge import manifest, networkfile
 from edge.ctl import main
-from edge.ctl.commands.upgrade import DefaultCommandGroup
+from edge.ctl.options import DefaultCommandGroup
 from edge.ctl.upgrade import upgrade_file
 from hub import settings
 from hub.alerts.notifications import receivers
@@ -105,7 +105,7 @@ def options_of_edgectl(words: list[str]) -> set[str]:
     for word in words:
         known |= {name for each in command.params for name in each.opts}
         if isinstance(command, DefaultCommandGroup) and word not in command.commands:
-            command = command.commands["start"]
+            command = next(iter(command.commands.values()))
         if not isinstance(command, click.Group) or word.startswith("-") or word == "COMMAND":
             break
         found = command.get_command(context, word)

@@ -62,6 +62,7 @@ COMMANDS = {
     "volumes": ("volumes:manage_volumes", "List, back up, restore or remove volumes."),
     "port-forward": ("port_forward:port_forward", "Forward a local port to a container."),
     "top": ("top:top", "Show resource usage of devices or replicas."),
+    "metrics": ("metrics:metrics", "Show or export sensor readings and application metrics."),
     "restart": ("restart:restart", "Restart containers."),
     "run": ("run:run", "Run a job now."),
     "runs": ("run:runs", "List job runs and their results."),

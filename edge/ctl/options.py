@@ -5,6 +5,7 @@
 
 import functools
 import re
+import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Concatenate, NamedTuple, ParamSpec, TypeVar
 
@@ -23,6 +24,22 @@ ParsedT = TypeVar("ParsedT")
 DURATION_PATTERN = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 OUTPUT_FORMATS = TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
+GLOBAL_OPTIONS = frozenset({"-o", "--output", "--context", "--log-level"})
+
+
+class DefaultCommandGroup(click.Group):
+    """A group that runs its first command unless the arguments name another."""
+
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Move the command's name to the front, or insert that of the default command."""
+        at = 0
+        while at < len(args) and args[at].partition("=")[0] in GLOBAL_OPTIONS:
+            at += 1 if "=" in args[at] else 2
+        if at < len(args) and args[at] in self.commands:
+            args = [args[at], *args[:at], *args[at + 1 :]]
+        elif not (ctx.resilient_parsing or args in (["-h"], ["--help"])):
+            args = [next(iter(self.commands)), *args]
+        return super().parse_args(ctx, args)
 
 
 class GlobalOptions(NamedTuple):
@@ -123,6 +140,20 @@ def _parse_selector(text: str) -> dict[str, str]:
     return {key: wanted for key, _, wanted in pairs}
 
 
+def _parse_time(text: str) -> float:
+    from datetime import UTC, datetime
+
+    if re.fullmatch(DURATION_PATTERN, text):
+        return time.time() - DURATION_PARAM.convert(text, None, None)
+    try:
+        parsed = datetime.fromisoformat(text)
+    except ValueError:
+        advice = "use an age such as 7d, or a UTC time such as 2027-01-31 or 2027-01-31T14:00"
+        raise click.BadParameter(f"{text!r} is not a time; {advice}") from None
+    return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
+
+
+TIME_PARAM = ParsedParam("time", _parse_time)
 NAME_PARAM = ParsedParam("name", _parse_name)
 SELECTOR_PARAM = ParsedParam("key=value", _parse_selector)
 

@@ -155,7 +155,7 @@ class MqttClient:
         if self._connection is not None:
             await self._subscribe(self._connection, self._topics)
 
-    async def replace_subscription(self, topic: str, previous: str) -> PublishResult:
+    async def replace_subscription(self, topic: str, previous: str, qos: int = 1) -> PublishResult:
         """Subscribe on the current connection only, and return the broker's answer.
 
         ``previous`` is the topic filter that a resumed session may still have, or "". It is
@@ -164,7 +164,7 @@ class MqttClient:
         connection = self._connection
         if connection is None:
             return PublishResult.OFFLINE
-        result = await connection.subscribe([topic])
+        result = await connection.subscribe([topic], qos)
         if result and previous not in {"", topic} and connection.session_present:
             return await connection.unsubscribe(previous)
         return result

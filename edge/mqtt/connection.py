@@ -16,7 +16,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct
 from paho.mqtt import client as mqtt
@@ -32,7 +32,11 @@ from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, ReadSizeLimitedSocket
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
 
+if TYPE_CHECKING:
+    from edge.mqtt.filtered_socket import FilteredSocket
+
 SOCKET_READS_BEFORE_YIELD = 32  # packets read before yielding to other tasks
+FLOOD_POLL_INTERVAL = 0.005  # seconds; a flood costs far less if it is read in batches
 DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
 UNSENT_PACKETS_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
@@ -116,6 +120,8 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     response_timeout: float = 15.0
     """Seconds without progress after which the broker counts as unreachable, while
     connecting or waiting for an acknowledgement."""
+    filter_socket: "Callable[[socket.socket], FilteredSocket] | None" = None
+    """Wraps the socket of a subscriber that must withstand floods."""
 
 
 class ReceivedPacket(Struct, frozen=True, kw_only=True):
@@ -152,7 +158,8 @@ class MqttConnection:
         self._slots = asyncio.Semaphore(settings.in_flight)
         self._packet_max = settings.packet_max
         self._timer: asyncio.TimerHandle | None = None
-        self._socket = ReadSizeLimitedSocket(sock, read_max=settings.packet_max)
+        self._filtered = settings.filter_socket(sock) if settings.filter_socket else None
+        self._socket = self._filtered or ReadSizeLimitedSocket(sock, read_max=settings.packet_max)
         self._descriptor = sock.fileno()
         self._client = _Client(settings, self._socket)
         self._listen()
@@ -297,7 +304,26 @@ class MqttConnection:
             self.close_and_wake_waiters("cannot use the broker: it sends unrequested packets")
         return not self.ended.done()
 
+    def _read_filtered(self, sock: "FilteredSocket") -> None:
+        """Handle one batch, and schedule exactly one next call."""
+        if self.ended.done():
+            return
+        self._loop.remove_reader(self._descriptor)
+        has_more = sock.pending() or sock.fill(self._loop.time())
+        for _ in range(SOCKET_READS_BEFORE_YIELD):
+            if sock.pending() and not self._perform(self._client.loop_read):
+                return
+        if has_more or sock.pending():
+            self._loop.call_soon(self._read_filtered, sock)
+        elif sock.filter.is_limiting:
+            self._loop.call_later(FLOOD_POLL_INTERVAL, self._read_filtered, sock)
+        else:
+            self._loop.add_reader(self._descriptor, self._read_filtered, sock)
+
     def _on_readable(self) -> None:
+        if self._filtered:
+            self._read_filtered(self._filtered)
+            return
         # With a large queue, keep reading: a hub that takes reports one at a time wakes
         # all its loops for each. Count messages, not reads, because in one read paho
         # takes as many packets as there are unacknowledged publishes.

@@ -31,8 +31,8 @@ def find_broker(
     if service is None:
         if source.has_non_service_host:
             return BrokerAddress(source.host, source.port)
-        advice = "add `serves` to the broker's workload, or `calls` to the function"
-        return f"the function may not call the MQTT broker {source.host}: {advice}"
+        advice = "add `serves` to the broker's workload, or `calls` to this one"
+        return f"the workload may not call the MQTT broker {source.host}: {advice}"
     if source.port not in {each.port for each in service.serves}:
         backends = table.get("replicas_any", {})
         if service.opens_all_ports_to(deployment):

@@ -13,15 +13,12 @@ from edge.errors import StoreError
 from edge.model import Port, Run
 from edge.names import Slot
 from edge.placement import ports
-from edge.runs import mqtt_trigger
-from edge.services import policy
 from node.containers.config import run_files
 from node.containers.replica import Replica, TriggerMessage
 from node.desired.agent import Agent
-from node.functions import broker_lookup, http_response
-from node.functions.broker_access import BrokerAccess
-from node.functions.mqtt_trigger import MqttTrigger
-from node.network import permissions
+from node.functions import http_response
+from node.functions.inbox_sink import InboxSink
+from node.functions.subscriptions import AccessConfig, SubscriptionFactory
 from node.network.manager import NetworkManager
 from node.network.nft_table import ANY_IPV4, SERVERLESS_PACKET_MARK, FunctionPort
 from node.runs.scheduler import JobScheduler
@@ -35,7 +32,7 @@ SESSION_LOST_MESSAGE = (
     "enable persistence on the broker and keep its data in a volume"
 )
 
-TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...], tuple[str, ...]]
+TriggerConfig = tuple[Run | None, tuple[Port, ...], AccessConfig]
 """The settings of a function's trigger. The trigger is restarted only when they change."""
 
 
@@ -77,29 +74,12 @@ class FunctionTriggers(Struct, kw_only=True):
         if run and run.http:  # keep the listener open across revisions
             run = Run(http=run.http, http_private=run.http_private, methods=run.methods)
         host_ports = ports.http_trigger_host_ports(function.workload)
-        credentials = (
-            function.secrets if run and run.password_secret else "",
-            function.workload.files.get(run.ca_file, "") if run else "",
-        )
-        return run, host_ports, self._broker_permissions(function), credentials
+        access = self._subscriptions.access_config(function, run) if run and run.topic else ()
+        return run, host_ports, access
 
-    def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
-        """Return the network policy permissions that a function's MQTT subscription needs.
-
-        When one changes, the subscription is closed and checked again.
-        """
-        run = function.workload.run
-        if not (run and run.topic):
-            return ()
-        source = mqtt_trigger.parse_trigger_url(run.topic)
-        deployments = self.agent.ledger.deployments
-        reached = policy.reachable_services(
-            deployments, function.deployment, function.workload.name
-        )
-        may_call = any(source.host in {each.name, each.address} for each in reached)
-        if may_call or not source.has_non_service_host:
-            return (may_call,)
-        return may_call, permissions.egress_policy(self.agent, function).has_host_access
+    @property
+    def _subscriptions(self) -> SubscriptionFactory:
+        return SubscriptionFactory(self.agent, self.runs, self.traffic)
 
     async def _run_trigger(self, function: Replica) -> None:
         run = function.workload.run
@@ -109,37 +89,16 @@ class FunctionTriggers(Struct, kw_only=True):
             await self._serve_http(function)
 
     async def _listen(self, function: Replica, run: Run) -> None:
-        source = mqtt_trigger.parse_trigger_url(run.topic)
-        ledger = self.agent.ledger
-        deployment = function.deployment
-        workload = function.workload.name
-        egress = partial(permissions.egress_policy, self.agent, function)
-        decrypt = partial(self.agent.device.decrypt_secret, f"{deployment}/{run.password_secret}")
-        access = BrokerAccess(
-            source=source,
-            username=run.username,
-            read_password=decrypt if run.password_secret else None,
-            ca_pem=function.workload.files.get(run.ca_file, "") if run.ca_file else None,
-            has_clock=lambda: self.runs.now().has_clock,
-            floor=self.runs.floor,
-        )
-        await MqttTrigger(
-            client_id=f"{function.slot} on {self.agent.device.name}",
-            inbox=self.runs.inbox(function.slot),
-            access=access,
-            locate_broker=lambda: broker_lookup.find_broker(
-                source,
-                policy.reachable_services(ledger.deployments, deployment, workload),
-                self.traffic.container_info("").table,
-                deployment,
-            ),
-            route=lambda address, port: egress().permitted_endpoint(address, port),
+        slot = function.slot
+        sink = InboxSink(
+            inbox=self.runs.inbox(slot),
             on_message=self.runs.wake_reconciler,
-            on_problem=lambda trouble: self._set_problem(function.slot, trouble),
+            on_problem=partial(self._set_problem, slot),
             on_session_lost=lambda: self.agent.emit_event(
-                "session lost", function.slot, SESSION_LOST_MESSAGE
+                "session lost", slot, SESSION_LOST_MESSAGE
             ),
-        ).run()
+        )
+        await self._subscriptions.create(function, run, sink, sink.on_problem).run()
 
     async def _serve_http(self, function: Replica) -> None:
         """Keep the function's HTTP ports open until this task is cancelled.

@@ -439,7 +439,7 @@ class NetworkManager:
         callers |= {
             (each.deployment, each.workload.name)
             for each in self._agent.replicas()
-            if each.workload.run and each.workload.run.topic
+            if each.workload.collect or (each.workload.run and each.workload.run.topic)
         }
         if self._allowed_cache[0] != ledger.revision:
             self._allowed_cache = (ledger.revision, {})

@@ -17,6 +17,7 @@ from edge.services.egress import EgressPolicy
 from edge.units import DAY
 from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
+from node.functions.inbox_sink import InboxSink
 from node.functions.mqtt_trigger import MqttTrigger
 from node.runs.inbox import FunctionInbox
 from tests.support import site_broker
@@ -74,12 +75,15 @@ async def listening(
     trigger = MqttTrigger(
         client_id="web/web.1 on n1",
         access=BrokerAccess(source=parse_trigger_url(url), **defaults | access),
-        inbox=inbox,
+        sink=InboxSink(
+            inbox=inbox,
+            on_message=lambda: None,
+            on_problem=problems.append,
+            on_session_lost=lambda: problems.append(SESSION_LOST),
+        ),
         locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).permitted_endpoint,
-        on_message=lambda: None,
         on_problem=problems.append,
-        on_session_lost=lambda: problems.append(SESSION_LOST),
     )
     async with asyncio.TaskGroup() as group:
         task = group.create_task(trigger.run())

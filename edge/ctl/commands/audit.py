@@ -1,10 +1,7 @@
 """`edgectl audit`: lists who signed what and when."""
 
 import math
-import re
-import time
 from collections.abc import Iterable
-from datetime import UTC, datetime
 from typing import cast
 
 import click
@@ -16,27 +13,13 @@ from edge.ctl.audit.entries import AuditEntry, AuditVerifier
 from edge.ctl.audit.selection import AuditFilter, RevisionGap
 from edge.ctl.audit.signers import SignerInfo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import GlobalOptions, global_options
+from edge.ctl.options import TIME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 
 TITLES = ("TIME (UTC)", "SIGNER", "ACTION", "SUBJECT", "REVISION", "NODE", "DETAIL")
 CLOCK_DIFFERENCE_MAX = 300.0
 """Seconds between signing and receipt above which the table shows both times."""
-
-
-def _parse_time(text: str) -> float:
-    if re.fullmatch(options.DURATION_PATTERN, text):
-        return time.time() - options.DURATION_PARAM.convert(text, None, None)
-    try:
-        parsed = datetime.fromisoformat(text)
-    except ValueError:
-        advice = "use an age such as 7d, or a UTC time such as 2027-01-31 or 2027-01-31T14:00"
-        raise click.BadParameter(f"{text!r} is not a time; {advice}") from None
-    return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
-
-
-TIME_PARAM = options.ParsedParam("time", _parse_time)
 
 
 @click.command()

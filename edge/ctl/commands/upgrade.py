@@ -13,7 +13,13 @@ from edge.ctl.commands.image import RECIPES_OPTION
 from edge.ctl.commands.upgrade_bridge import BridgeOptions, bridge_fleet
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
+from edge.ctl.options import (
+    DURATION_PARAM,
+    DefaultCommandGroup,
+    GlobalOptions,
+    global_options,
+    yes_option,
+)
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.upgrade import orders, plan, sources, upgrade_file
@@ -29,26 +35,10 @@ from edge.image.content import systems
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.text_utils import join_truncated
 
-GLOBAL_OPTIONS = frozenset({"-o", "--output", "--context", "--log-level"})
 FILE_TYPE = click.Path(exists=True, dir_okay=False, path_type=Path)
 TIMEOUT_OPTION = click.option(
     "--timeout", type=DURATION_PARAM, help="How long to wait (default: forever)."
 )
-
-
-class DefaultCommandGroup(click.Group):
-    """A group that runs ``start`` unless the arguments name another command."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Move the command's name to the front, or insert that of the default command."""
-        at = 0
-        while at < len(args) and args[at].partition("=")[0] in GLOBAL_OPTIONS:
-            at += 1 if "=" in args[at] else 2
-        if at < len(args) and args[at] in self.commands:
-            args = [args[at], *args[:at], *args[at + 1 :]]
-        elif not (ctx.resilient_parsing or args in (["-h"], ["--help"])):
-            args = ["start", *args]
-        return super().parse_args(ctx, args)
 
 
 @click.group(cls=DefaultCommandGroup)

@@ -12,7 +12,7 @@ from http import HTTPStatus
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import msgspec
 
@@ -30,6 +30,7 @@ from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
 from edge.api.links import LinkMade, LinkRow, Links, LinkWish
 from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vouchers
+from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow
 from edge.api.telemetry import Figures, FiguresRow
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.hub import paths, session
@@ -315,6 +316,34 @@ class HubClient:
             yield from items
             after = items[-1].id
         raise WireError("cannot read the audit log: the hub returns too many pages")
+
+    def list_series(self, filters: Mapping[str, str] = NO_FILTERS) -> Iterator[SeriesRow]:
+        """Yield the series that match the filters: deployment, source, sensor and metric."""
+        query = dict(filters)
+        for _ in range(PAGES_MAX):
+            with _explain_missing_route("application metrics"):
+                page = _decode(self._get(f"/v1/series?{urlencode(query)}"), SeriesPage)
+            yield from page.series
+            if not page.next:
+                return
+            query["after"] = page.next
+        raise WireError("cannot read the series: the hub returns too many pages")
+
+    def read_point_pages(self, series: int, since: int, until: int) -> Iterator[Iterable[PointRow]]:
+        """Yield the stored points of a series, oldest first, a page at a time."""
+        for _ in range(PAGES_MAX):
+            reply = self._get(f"/v1/series/{series}/points?since={since}&until={until}")
+            page = _decode(reply, PointsPage)
+            yield page.points
+            if not page.next:
+                return
+            since = page.next
+        raise WireError("cannot read the points: the hub returns too many pages")
+
+    def delete_series(self, filters: Mapping[str, str]) -> tuple[SeriesRow, ...]:
+        """Delete the series that match the filters, and return them."""
+        reply = self._send("DELETE", f"/v1/series?{urlencode(filters)}", None)
+        return _decode(reply, SeriesPage).series
 
     def last_events(self) -> tuple[Event, ...]:
         """Return the most recent events, oldest first."""

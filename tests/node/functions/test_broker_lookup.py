@@ -30,7 +30,7 @@ TABLE = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
         (
             MqttTriggerSource("other", 1, "a"),
             TABLE,
-            "the function may not call the MQTT broker other: add `serves`",
+            "the workload may not call the MQTT broker other: add `serves`",
         ),
     ],
 )
