@@ -252,6 +252,8 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     """Back up the database, keys and settings; works while the hub is running."""
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
+    from hub.series import backup as series_backup
+    from hub.series.database import METRICS_FILE
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
@@ -263,6 +265,14 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
         print(f"copied the images to {target}; keep it beside the backup", file=sys.stderr)
     elif any((config.state / FOLDER).glob("images/*")):
         print("the hub's images are not included; add --blobs to copy them", file=sys.stderr)
+    if options.metrics and (config.state / METRICS_FILE).exists():
+        target = series_backup.history_file(options.file)
+        series_backup.back_up_history(config.state, target)
+        print(f"copied the metrics to {target}; keep it beside the backup", file=sys.stderr)
+    elif options.metrics:
+        print("this hub has stored no application metrics", file=sys.stderr)
+    elif series_backup.count_series(config.state / METRICS_FILE):
+        print("application metrics are not included; add --metrics to copy them", file=sys.stderr)
     return 0
 
 
@@ -271,6 +281,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
     from hub.keys import identity
+    from hub.series import backup as series_backup
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
@@ -285,6 +296,9 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     images = blob_backup.blobs_folder(options.file)
     if images.is_dir() and not identity.hub_identity_exists(config.state):
         blob_backup.copy_store(images, config.state / FOLDER, is_mirror=False)
+    history = series_backup.history_file(options.file)
+    if history.exists() and not identity.hub_identity_exists(config.state):
+        series_backup.restore_history(history, config.state)
     revoked = backup.restore_backup(
         options.file, sqlite, contents, config.database, revoke_at=revoke_at
     )

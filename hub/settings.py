@@ -21,7 +21,7 @@ from edge.settings import (
     parse_number,
 )
 from edge.text_utils import format_host_for_url
-from edge.units import GIB, MIB
+from edge.units import DAY, GIB, HOUR, MIB
 
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
@@ -34,6 +34,8 @@ ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
 POSTGRES_SCHEMES = ("postgresql://", "postgres://")
 WILDCARD_HOSTS = frozenset({"", ANY_IPV4})
 DEFAULT_BLOBS_MAX = 20 * GIB
+DEFAULT_METRICS_RETENTION = 30.0 * DAY
+DEFAULT_METRICS_MAX_SIZE = 2 * GIB
 RELAY_OFF = "off"
 TRUE_WORDS = frozenset({"true", "yes", "1", "on"})
 FALSE_WORDS = frozenset({"false", "no", "0", "off"})
@@ -122,6 +124,13 @@ class Settings:
 
     At this limit, or with only 1 GiB of disk space left, the hub deletes cached deltas and then
     refuses uploads.
+    """
+    metrics_retention: float = DEFAULT_METRICS_RETENTION
+    """How long the hub keeps application metrics, such as ``"30d"``; at least an hour."""
+    metrics_max_size: int = DEFAULT_METRICS_MAX_SIZE
+    """The most disk space for application metrics, such as ``"2GiB"``.
+
+    At this limit, the hub deletes the oldest points and raises an alert.
     """
 
     @property
@@ -274,7 +283,9 @@ def _parse_value(key: str, value: object, source: str) -> object:  # noqa: PLR09
             return parse_database_url(value, source)
         case "announce":
             return _parse_flag(value, source)
-        case "blobs_max":
+        case "metrics_retention":
+            return _parse_retention(key, value, source)
+        case "blobs_max" | "metrics_max_size":
             return _parse_size(key, value, source)
         case "certificate_days" | "audit_days":
             return _parse_days(key, value, source)
@@ -336,6 +347,14 @@ def _parse_size(key: str, value: object, source: str) -> int:
     except ValueError as error:
         advice = 'write a size of at least 1MiB, such as "20GiB"'
         raise invalid_setting_error(key, value, source, advice) from error
+
+
+def _parse_retention(key: str, value: object, source: str) -> float:
+    match = re.fullmatch(r"([0-9]{1,5})([hd])", str(value))
+    seconds = int(match[1]) * {"h": HOUR, "d": DAY}[match[2]] if match else parse_number(value)
+    if seconds < HOUR:
+        raise invalid_setting_error(key, value, source, 'write hours or days, such as "30d"')
+    return float(seconds)
 
 
 def _to_toml(value: object) -> str:

@@ -42,6 +42,8 @@ def parser() -> argparse.ArgumentParser:
     backup.add_argument(
         "--blobs", action="store_true", help="also copy the stored images, to the folder FILE.blobs"
     )
+    help_text = "also copy the history of application metrics, to FILE.metrics"
+    backup.add_argument("--metrics", action="store_true", help=help_text)
     restore = add("restore", help="restore a hub from a backup")
     restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(

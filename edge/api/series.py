@@ -6,6 +6,38 @@ from msgspec import Struct
 
 from edge.api import doc
 
+DropReason = Literal[
+    "malformed", "wrong-source", "too-old", "future", "too-many-series", "size-limit"
+]
+HoldReason = Literal["unreadable", "unapproved", "future", "hub-behind", "rate-limit"]
+
+
+class DroppedPoints(Struct, frozen=True, kw_only=True):
+    """Points that the hub has discarded, most recently within the last day."""
+
+    node: Annotated[str, doc("the device that sent them; empty for size-limit")]
+    reason: str
+    points: int
+    at: float
+
+
+class HeldBatches(Struct, frozen=True, kw_only=True):
+    """Why the hub has not acknowledged a device's points. The device keeps them."""
+
+    node: str
+    reason: str
+    at: float
+
+
+class SeriesStorage(Struct, frozen=True, kw_only=True):
+    """The faults of the hub's history of application metrics."""
+
+    error: Annotated[str, doc("why the last write failed, or empty")] = ""
+    corrupt_at: Annotated[float, doc("when metrics.db.corrupt was moved aside, or 0")] = 0.0
+    has_clock_jumped: bool = False
+    dropped: tuple[DroppedPoints, ...] = ()
+    held: tuple[HeldBatches, ...] = ()
+
 
 class SeriesLimit(Struct, frozen=True, kw_only=True):
     """The limits of an alert rule that applies to a series."""

@@ -3,7 +3,8 @@
 from enum import Enum, auto
 
 from edge.documents import RestrictedKey
-from edge.trust import Ledger, grants
+from edge.names import deployment_of
+from edge.trust import Ledger, authority, grants
 
 
 class Access(Enum):
@@ -52,6 +53,23 @@ def may_read_document(key: RestrictedKey | None, ledger: Ledger, stream: str) ->
         return True
     kind, _, name = stream.partition("/")
     return kind in {"deployment", "control"} and _is_named_by(key, name, ledger)
+
+
+def owns_deployment(operator: str, deployment: str, ledger: Ledger) -> bool:
+    """Return whether a full operator's scope includes a deployment, even a deleted one."""
+    scope = ledger.operators[operator].scope
+    head = ledger.head(f"deployment/{deployment}")
+    return authority.is_fleet_wide_scope(scope) or (head is not None and head.scope == scope.name)
+
+
+def may_read_series(key: str, source: str, node: str, ledger: Ledger) -> bool:
+    """Return whether an operator's scope includes the deployment or the device of a series."""
+    is_read_only = key not in ledger.operators
+    if is_read_only or owns_deployment(key, deployment_of(source), ledger):
+        return True
+    device = ledger.word_on(ledger.names.get(node, ""))
+    scope = ledger.operators[key].scope
+    return device is not None and authority.scope_covers_device(scope, device.site, device.labels)
 
 
 def _is_named_by(key: RestrictedKey, deployment: str, ledger: Ledger) -> bool:

@@ -82,6 +82,7 @@ DEVICE_READ_TOPICS = (
     "nodes/%u/wanted",
     "nodes/%u/secrets",
     "nodes/%u/call",
+    "nodes/%u/stored",
     "nodes/%u/mesh/#",
 )
 DEVICE_WRITE_TOPICS = (
@@ -92,6 +93,7 @@ DEVICE_WRITE_TOPICS = (
     "nodes/%u/answer",
     "nodes/%u/telemetry/system",
     "nodes/%u/telemetry/past",
+    "nodes/%u/telemetry/series",
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )

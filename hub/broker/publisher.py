@@ -13,10 +13,13 @@ import asyncio
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
+import msgspec
+
 from edge import __version__, topics
 from edge.documents import schemas
 from edge.mqtt.events import PublishResult
 from edge.names import FleetName, NodeName
+from edge.telemetry.series import StoredBatches
 from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.broker.site_messages import FailoverPlanDocuments
@@ -88,6 +91,22 @@ class Publisher:
             liveness = state.device_liveness_data
             for node in self._replies.overdue_devices(state.ledger.names, liveness, now):
                 self._writer.queue.queue_reconnected_device(node)
+
+    async def acknowledge_series(self) -> None:
+        """Answer the devices' batches of application metrics, until cancelled."""
+        series = self._writer.series
+        while True:
+            await series.answers_due.wait()
+            series.answers_due.clear()
+            fleet = FleetName(self._writer.state.ledger.fleet)
+            for node in list(series.answers):
+                topic = topics.stored(fleet, NodeName(node))
+                ids = tuple(series.answers.pop(node))
+                answer = StoredBatches(ids=ids, now=round(self._writer.clock(), 2))
+                payload = msgspec.json.encode(answer)
+                self._count(topic, payload)
+                # At QoS 1 the broker would queue it, and deliver an outdated time.
+                await self._client.publish(topic, payload, qos=0)
 
     async def publish_queued_topics(self) -> None:
         """Publish the topics that are queued now."""

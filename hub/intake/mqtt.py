@@ -77,6 +77,8 @@ class MessageEffects(Struct, frozen=True, kw_only=True):
     events: tuple[Event, ...] = ()
     revoked_node: str = ""
     """Name of a revoked device that is still connected."""
+    series_batch: tuple[str, bytes] | None = None
+    """A device's name and its batch of application metrics, for `hub.series`."""
 
 
 NO_EFFECTS = MessageEffects()
@@ -168,6 +170,8 @@ class MessageHandler(Struct, kw_only=True):
                 return self._status(state, node, message, now)
             case "event":
                 return self._event(state, node, message, now)
+            case "telemetry/series":
+                return MessageEffects(series_batch=(node, message.payload))
             case _ if leaf.startswith("telemetry/"):
                 return self._telemetry(state, node, leaf, message, now)
             case _:

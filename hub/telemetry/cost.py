@@ -26,6 +26,7 @@ TRAFFIC_CATEGORY_BY_TOPIC: Mapping[str, str] = {
     "status": "reports",
     "event": "events",
     "telemetry": "telemetry",
+    "stored": "telemetry",
     "documents": "documents",
     "desired": "documents",
     "plan": "documents",

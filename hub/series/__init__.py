@@ -1,0 +1,1 @@
+"""The history of application metrics: intake, storage, alerts and export."""

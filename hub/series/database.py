@@ -1,0 +1,200 @@
+"""The file ``metrics.db``: transactions, expiry, and recovery from corruption.
+
+One thread calls all methods. Other threads may read `series`, which a commit replaces.
+"""
+
+import shutil
+import sqlite3
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from edge import files
+from edge.errors import StoreError
+from edge.telemetry.series import READING_LEAD_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
+from edge.units import MIB
+from hub.series import tables
+from hub.series.records import CommitResult, ReceivedPoints, SeriesChange, StoredSeries
+from hub.store.engines.sqlite import CORRUPTION_ERRORS, remove_database
+
+METRICS_FILE = "metrics.db"
+CORRUPT_FILE = "metrics.db.corrupt"
+STORED_SERIES_PER_DEVICE_MAX = 4 * SERIES_PER_DEVICE_MAX
+"""Leaves room for the history of renamed sensors and deleted deployments."""
+DISK_RESERVE = 64 * MIB
+"""Free space that is left to the hub's main database."""
+TRIM_POINTS = 20_000
+"""Expiry ends its transaction after about this many points, so that reads need not wait."""
+_PRAGMAS = f"""
+PRAGMA auto_vacuum = FULL;
+PRAGMA journal_mode = WAL;
+PRAGMA journal_size_limit = {8 * MIB};
+PRAGMA synchronous = FULL;
+PRAGMA foreign_keys = ON;
+"""
+
+CommitHook = Callable[[sqlite3.Connection, Sequence[SeriesChange]], None]
+
+
+class MetricsDatabase:
+    """Opens the file at first use. Methods raise `StoreError`, and then have changed nothing."""
+
+    def __init__(self, folder: Path) -> None:
+        self.path = folder / METRICS_FILE
+        self.schemas = [tables.SCHEMA]
+        """SQL scripts that create missing tables."""
+        self.hooks: list[CommitHook] = []
+        self.series: Mapping[SeriesKey, StoredSeries] = {}
+        self.generation = 0
+        """How often the file was lost. A new file uses the IDs of series again."""
+        self._connection: sqlite3.Connection | None = None
+        self._applied_schemas = 0
+
+    @contextmanager
+    def transaction(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with self._connect() as connection:
+                yield connection
+        except (sqlite3.Error, OSError) as error:
+            if any(word in str(error) for word in (*CORRUPTION_ERRORS, "Could not decode")):
+                self._move_aside()
+                raise StoreError(f"{self.path} is corrupt; starting a new history") from error
+            advice = "check the disk's free space and permissions"
+            raise StoreError(f"cannot use {self.path}: {error}; {advice}") from error
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        self._connection = None
+        self._applied_schemas = 0
+
+    def store(self, received: Sequence[ReceivedPoints], now: float) -> CommitResult:
+        inserted: Counter[str] = Counter()
+        with self.transaction() as connection:
+            if shutil.disk_usage(self.path).free < DISK_RESERVE:
+                raise StoreError(f"cannot write {self.path}: the disk is almost full; free space")
+            series = dict(self.series)
+            dropped = _create_series(connection, series, received)
+            by_series: dict[SeriesKey, list[ReceivedPoints]] = {}
+            for new in received:
+                if new.key in series:
+                    by_series.setdefault(new.key, []).append(new)
+            changes = []
+            for key, parts in by_series.items():
+                change = _store_points(connection, series[key], parts, now, inserted)
+                if change.points:
+                    changes.append(replace(change, previous=self.series.get(key)))
+                    series[key] = change.series
+            if changes:
+                tables.update_series(connection, (each.series for each in changes))
+                for hook in self.hooks:
+                    hook(connection, changes)
+        self.series = series
+        return CommitResult(inserted, dropped)
+
+    def forget(self, keys: Collection[SeriesKey]) -> None:
+        with self.transaction() as connection:
+            kept = self._delete_series(connection, lambda each: each.key in keys)
+        self.series = kept
+
+    def trim(self, expired_before: float, max_size: int) -> tuple[int, bool]:
+        """Delete the oldest points; return how many had not expired, and whether more must go."""
+        deleted = evicted = deleted_before = 0
+        with self.transaction() as connection:
+            while deleted < TRIM_POINTS and (end := tables.oldest_bucket_end(connection)):
+                if end > expired_before and tables.used_bytes(connection) <= max_size:
+                    break
+                count = tables.delete_points(connection, end)
+                deleted += count
+                evicted += count if end > expired_before else 0
+                deleted_before = end
+            if not deleted:
+                return 0, False
+            kept = self._delete_series(connection, lambda each: each.newest.at < deleted_before)
+        self.series = kept
+        return evicted, deleted >= TRIM_POINTS
+
+    def _delete_series(
+        self, connection: sqlite3.Connection, matches: Callable[[StoredSeries], bool]
+    ) -> dict[SeriesKey, StoredSeries]:
+        """Return the remaining series."""
+        ids = {each.id for each in self.series.values() if matches(each)}
+        tables.delete_series(connection, ids)
+        return {key: each for key, each in self.series.items() if each.id not in ids}
+
+    def _connect(self) -> sqlite3.Connection:
+        if self._connection is not None and not self.path.exists():
+            self._reset()  # commits to a deleted file would be lost
+            remove_database(self.path)
+        if self._connection is None:
+            if not self.path.exists():
+                self.path.touch(mode=files.PRIVATE_MODE)
+            self._connection = sqlite3.connect(self.path, check_same_thread=False)
+        connection = self._connection
+        if scripts := self.schemas[self._applied_schemas :]:
+            if connection.execute("PRAGMA user_version").fetchone()[0] > tables.FORMAT_VERSION:
+                advice = "upgrade the hub, or move the file aside"
+                raise StoreError(f"cannot use {self.path}: a newer release wrote it; {advice}")
+            connection.executescript(";".join([_PRAGMAS, *scripts]))
+            self.series = tables.read_series(connection)
+            self._applied_schemas += len(scripts)
+        return connection
+
+    def _move_aside(self) -> None:
+        self._reset()
+        with suppress(OSError):  # the next transaction fails, and tries again
+            self.path.replace(self.path.with_name(CORRUPT_FILE)).touch()
+            remove_database(self.path)
+
+    def _reset(self) -> None:
+        self.close()
+        self.series = {}
+        self.generation += 1
+
+
+def _create_series(
+    connection: sqlite3.Connection,
+    series: dict[SeriesKey, StoredSeries],
+    received: Sequence[ReceivedPoints],
+) -> list[ReceivedPoints]:
+    """Add the unknown series to ``series``; return those beyond their device's limit."""
+    if all(each.key in series for each in received):
+        return []
+    counts = Counter(each.creator for each in series.values())
+    for new in received:
+        if new.key not in series and counts[new.node] < STORED_SERIES_PER_DEVICE_MAX:
+            counts[new.node] += 1
+            number = tables.insert_series(connection, new.key, new.node)
+            series[new.key] = StoredSeries(
+                number, new.key, new.node, new.node, new.site, new.send_every, new.points[0]
+            )
+    return [each for each in received if each.key not in series]
+
+
+def _store_points(
+    connection: sqlite3.Connection,
+    series: StoredSeries,
+    received: Sequence[ReceivedPoints],
+    now: float,
+    inserted_by_node: Counter[str],
+) -> SeriesChange:
+    changed: dict[int, SeriesPoint] = {}
+    inserted = set()
+    for new in received:
+        for point in new.points:
+            if tables.insert_point(connection, series.id, point):
+                inserted.add(point.at)
+                inserted_by_node[new.node] += 1
+                changed[point.at] = point
+            elif merged := tables.merge_point(connection, series.id, point):
+                changed[point.at] = merged
+        newest = changed.get(max(new.points).at)
+        was_clock_ahead = series.newest.at > now + READING_LEAD_MAX
+        if newest and (newest.at >= series.newest.at or was_clock_ahead):
+            series = replace(
+                series, node=new.node, site=new.site, send_every=new.send_every, newest=newest
+            )
+    return SeriesChange(series, sorted(changed.values()), updated=frozenset(changed) - inserted)

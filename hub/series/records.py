@@ -1,0 +1,121 @@
+"""The records of the metrics database, and the API rows made from them."""
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from edge import names
+from edge.api.series import SeriesRow
+from edge.model.metrics import DEFAULT_STALE_AFTER
+from edge.telemetry import sources
+from edge.telemetry.series import READING_LEAD_MAX, STALE_WINDOWS_MIN, SeriesKey, SeriesPoint
+from hub.store.state import FleetView
+
+
+class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
+    """The valid points of one series in a device's batch; there is at least one."""
+
+    key: SeriesKey
+    node: str
+    site: str
+    send_every: int
+    points: Sequence[SeriesPoint]
+
+
+class StoredSeries(Struct, frozen=True, gc=False):
+    """A series with its newest point, and the device that sent that point."""
+
+    id: int
+    key: SeriesKey
+    creator: str
+    """The device against whose limit the series counts."""
+    node: str
+    site: str
+    send_every: int
+    newest: SeriesPoint
+
+
+class SeriesChange(Struct, frozen=True, gc=False):
+    """The new or changed points of a series in one commit, as stored, oldest first."""
+
+    series: StoredSeries
+    points: Sequence[SeriesPoint]
+    previous: StoredSeries | None = None
+    """The series before this commit; None if it is new."""
+    updated: frozenset[int] = frozenset()
+    """The times of the points that an earlier commit had stored with other values."""
+
+
+class CommitResult(Struct, frozen=True):
+    """What one commit did with the points of each device."""
+
+    inserted: Counter[str]
+    """The number of new points, by device name."""
+    dropped: Sequence[ReceivedPoints]
+    """The points that would have given a device too many series."""
+
+
+class RowCache:
+    """Rebuilds the rows only after a commit or a deploy, or when a value goes stale."""
+
+    def __init__(self) -> None:
+        self._series: Mapping[SeriesKey, StoredSeries] = {}
+        self._stale_after: dict[tuple[str, str], float] = {}
+        self._deleted: set[str] = set()
+        self._rows: tuple[SeriesRow, ...] = ()
+        self._valid_from = math.inf
+        self._valid_until = 0.0
+
+    def rows(
+        self, series: Mapping[SeriesKey, StoredSeries], view: FleetView, now: float
+    ) -> tuple[SeriesRow, ...]:
+        if not series:
+            return ()
+        stale_after = {
+            (name, workload.name): workload.stale_after
+            for name, deployment in view.targets.deployments.items()
+            for workload in deployment.workloads
+        }
+        deleted = view.ledger.deleted_at.keys() - view.ledger.deployments.keys()
+        has_same_settings = stale_after == self._stale_after and deleted == self._deleted
+        is_current = self._valid_from <= now <= self._valid_until
+        if not (series is self._series and has_same_settings and is_current):
+            self._series = series
+            self._stale_after = stale_after
+            self._deleted = deleted
+            self._valid_from = now
+            self._valid_until = math.inf
+            self._rows = tuple(self._build_row(series[key], now) for key in sorted(series))
+        return self._rows
+
+    def _build_row(self, series: StoredSeries, now: float) -> SeriesRow:
+        source, sensor, metric = series.key
+        point = series.newest
+        deployment, workload = sources.split_source(source)
+        configured = self._stale_after.get((deployment, workload), DEFAULT_STALE_AFTER)
+        stale_after = max(configured, STALE_WINDOWS_MIN * point.seconds)
+        # The device may be holding newer points until its next batch.
+        stale_at = point.at + stale_after + series.send_every
+        is_recent = point.at - READING_LEAD_MAX <= now <= stale_at
+        is_current = is_recent and deployment not in self._deleted
+        if is_current:
+            self._valid_until = min(self._valid_until, stale_at)
+        return SeriesRow(
+            id=series.id,
+            deployment=deployment,
+            source=source,
+            sensor=sensor,
+            metric=metric,
+            site=names.site_and_number(source)[0] or series.site,
+            node=series.node,
+            at=point.at,
+            window=point.seconds,
+            send_every=series.send_every,
+            stale_after=stale_after,
+            value=point.last if is_current else None,
+            low=point.low if is_current else None,
+            high=point.high if is_current else None,
+            state="ok" if is_current else "stale",
+        )

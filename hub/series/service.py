@@ -1,0 +1,277 @@
+"""Receives batches of application metrics, commits them, and only then acknowledges them."""
+
+import asyncio
+import sqlite3
+import time
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from edge import decoding
+from edge.api.series import (
+    DroppedPoints,
+    DropReason,
+    HeldBatches,
+    HoldReason,
+    SeriesRow,
+    SeriesStorage,
+)
+from edge.async_events import wait_for_event
+from edge.errors import StoreError
+from edge.rate_limit import RateLimit
+from edge.telemetry.series import (
+    BATCH_MAX_BYTES,
+    READING_AGE_MAX,
+    SeriesBatch,
+    SeriesKey,
+    SeriesPoint,
+)
+from edge.units import DAY, HOUR, MINUTE
+from hub.fleet.rate_limits import RateLimiter
+from hub.series import tables
+from hub.series.admission import BatchValidator, RecentSites
+from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
+from hub.series.clock import ClockGuard
+from hub.series.database import CORRUPT_FILE, MetricsDatabase
+from hub.series.records import RowCache
+from hub.settings import DEFAULT_METRICS_MAX_SIZE, DEFAULT_METRICS_RETENTION
+from hub.store.state import FleetView, HubState
+
+PROBE_RATE_LIMIT = RateLimit(burst=100.0, per_second=2.0)
+BACKLOG_BATCH_COST = 10
+"""Points charged for a batch that causes an immediate commit, even if it stores nothing."""
+COMMIT_PAUSE_MIN = 0.02
+COMMIT_DELAY_MAX = 10.0
+COMMIT_DELAY_PER_SERIES = 0.0025
+"""A large fleet shares commits, because each rewrites much of the newest bucket."""
+STARTUP_GRACE = 5 * MINUTE
+ResultT = TypeVar("ResultT")
+
+
+class SeriesService:
+    """The history of application metrics, as the event loop uses it."""
+
+    def __init__(
+        self, folder: Path, get_state: Callable[[], HubState], clock: Callable[[], float]
+    ) -> None:
+        self.database = MetricsDatabase(folder)
+        self.retention = DEFAULT_METRICS_RETENTION
+        self.max_size = DEFAULT_METRICS_MAX_SIZE
+        self.clock_guard = ClockGuard()
+        self.uptime = clock
+        """Returns seconds that never jump, once `open` has been called."""
+        self.after_commit: list[Callable[[], None]] = []
+        """Called on the event loop after points were stored or series forgotten."""
+        self.answers: dict[str, list[str]] = {}
+        """Device name → the IDs of the batches to acknowledge."""
+        self.answers_due = asyncio.Event()
+        self._get_state = get_state
+        self._clock = clock
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="metrics")
+        self._queue = BatchQueue()
+        self._limiter = RateLimiter(PROBE_RATE_LIMIT)
+        self._rows = RowCache()
+        self._sites = RecentSites()
+        self._saved: dict[str, bytes] | None = None
+        self._dropped: dict[tuple[str, DropReason], DroppedPoints] = {}
+        self._held: dict[str, HeldBatches] = {}
+        self._errors: dict[str, str] = {}
+        self._started_at = clock()
+        self._has_batches = asyncio.Event()
+        self._has_backlog = asyncio.Event()
+
+    def rows(self, view: FleetView, now: float) -> Sequence[SeriesRow]:
+        """Return all series by source, sensor and metric; the same object until one changes."""
+        return self._rows.rows(self.database.series, view, now)
+
+    async def points(
+        self, series: int, since: float, until: float, step: int = 0, limit: int = -1
+    ) -> list[SeriesPoint]:
+        """See `tables.read_points`; raise `StoreError`."""
+        return await self.run_in_database(
+            lambda db: tables.read_points(db, series, since, until, step, limit=limit)
+        )
+
+    async def run_in_database(self, function: Callable[[sqlite3.Connection], ResultT]) -> ResultT:
+        """Run a function in one transaction on the database thread; raise `StoreError`."""
+
+        def run() -> ResultT:
+            with self.database.transaction() as connection:
+                return function(connection)
+
+        return await self._run_in_thread(run)
+
+    async def forget(self, rows: Iterable[SeriesRow]) -> None:
+        keys = {SeriesKey(row.source, row.sensor, row.metric) for row in rows}
+        await self._run_in_thread(partial(self.database.forget, keys))
+        self._notify()
+
+    def status(self) -> SeriesStorage:
+        now = self._clock()
+        corrupt_at = 0.0
+        with suppress(OSError):
+            corrupt_at = self.database.path.with_name(CORRUPT_FILE).stat().st_mtime
+        return SeriesStorage(
+            error=next(iter(self._errors.values()), ""),
+            corrupt_at=corrupt_at,
+            has_clock_jumped=self.clock_guard.has_jumped,
+            dropped=tuple(each for each in self._dropped.values() if abs(now - each.at) < DAY),
+            held=tuple(each for each in self._held.values() if abs(now - each.at) < HOUR),
+        )
+
+    def receive(self, node: str, payload: bytes) -> str:
+        """Queue an enrolled device's batch, or answer its probe; return "" or why not."""
+        now = self._observe_clock()
+        is_small = len(payload) <= BATCH_MAX_BYTES
+        batch = decoding.try_decode(payload, SeriesBatch) if is_small else None
+        if batch is None:
+            self._hold(node, "unreadable")
+            return "malformed"
+        if not batch.series:
+            if not self._limiter.take(node, self.uptime()):
+                return "too-many"
+            self._acknowledge(node, batch)
+            return ""
+        if self.clock_guard.has_jumped and not batch.backlog:
+            offsets = (point[0] for series in batch.series for point in series.points)
+            self.clock_guard.confirm(now, batch.at + max(offsets, default=0) + batch.for_s)
+        if not self._queue.add(node, payload, self.uptime()):
+            self._hold(node, "rate-limit")
+            return "too-many"
+        self._has_batches.set()
+        if batch.backlog or self._queue.size >= COMMIT_BYTES:
+            self._has_backlog.set()
+        return ""
+
+    async def open(self, retention: float, max_size: int) -> None:
+        """Load the series. The hub starts even if that fails; `run` tries again."""
+        self.retention = retention
+        self.max_size = max_size
+        self.uptime = partial(time.clock_gettime, time.CLOCK_BOOTTIME)  # noqa: TID251 - a shell
+        self._started_at = self.uptime()
+        with suppress(StoreError):
+            await self._load()
+
+    def close(self) -> None:
+        self._thread.shutdown()
+        self.database.close()
+
+    async def run(self, log: Callable[[str], None]) -> None:
+        """Commit and expire points until cancelled, for at most half of the time."""
+        maintained_at = -MINUTE
+        while True:
+            started_at = self.uptime()
+            steps = [self.commit] if self._queue.size else []
+            if started_at - maintained_at >= MINUTE:
+                maintained_at = started_at
+                steps.append(self.maintain)
+            for step in steps:
+                try:
+                    await step()
+                    self._errors.pop(step.__name__, None)
+                except Exception as error:  # noqa: BLE001 - a device's data must not stop the hub
+                    text = str(error) if isinstance(error, StoreError) else repr(error)
+                    if text not in self._errors.values():
+                        log(f"application metrics: {text}")
+                    self._errors[step.__name__] = text
+            await asyncio.sleep(min(max(self.uptime() - started_at, COMMIT_PAUSE_MIN), 1.0))
+            if await wait_for_event(self._has_batches, MINUTE):
+                delay = len(self.database.series) * COMMIT_DELAY_PER_SERIES
+                await wait_for_event(self._has_backlog, min(delay, COMMIT_DELAY_MAX))
+
+    async def commit(self) -> None:
+        """Store the next queued batches. After a `StoreError`, their devices send them again."""
+        batches = [(n, msgspec.json.decode(p, type=SeriesBatch)) for n, p in self._queue.take()]
+        if not self._queue.size:
+            self._has_batches.clear()
+            self._has_backlog.clear()
+        await self._load()
+        now = self._observe_clock()
+        validator = BatchValidator(
+            state=self._get_state(),
+            sites=self._sites,
+            now=now,
+            # Alerts and remote write also need the backlog that is older than the retention.
+            oldest=max(self.clock_guard.expiry_time - self.retention - READING_AGE_MAX, 0),
+            is_starting=self.uptime() - self._started_at < STARTUP_GRACE,
+        )
+        verdicts = [validator.check(node, batch) for node, batch in batches]
+        accepted = [each for verdict in verdicts for each in verdict.accepted]
+        result = await self._run_in_thread(partial(self.database.store, accepted, now))
+        for excess in result.dropped:
+            self._count_dropped(excess.node, "too-many-series", len(excess.points))
+        for (node, batch), verdict in zip(batches, verdicts, strict=True):
+            cost = result.inserted.pop(node, 0) + BACKLOG_BATCH_COST * batch.backlog
+            self._queue.charge(node, cost, self.max_size, self.uptime())
+            if verdict.hold:
+                self._hold(node, verdict.hold)
+            elif self._acknowledge(node, batch):
+                for reason, count in verdict.dropped.items():
+                    self._count_dropped(node, reason, count)
+        self._notify()
+
+    async def maintain(self) -> None:
+        """Apply the retention and the size limit, and save what a restart needs."""
+        await self._load()
+        self._observe_clock()
+        expiry_time = self.clock_guard.expiry_time
+        trim = partial(self.database.trim, expiry_time - self.retention, self.max_size)
+        has_more = True
+        while has_more:
+            evicted, has_more = await self._run_in_thread(trim)
+            self._count_dropped("", "size-limit", evicted)
+        self._sites.refresh(self._get_state(), expiry_time)
+        values = {
+            "sites": msgspec.json.encode(self._sites),
+            "expiry_time": msgspec.json.encode(expiry_time // HOUR * HOUR),
+        }
+        if values != self._saved:
+            await self.run_in_database(partial(tables.write_intake_state, values=values))
+            self._saved = values
+
+    async def _load(self) -> None:
+        if self._saved is not None:
+            return
+        saved = self._saved = await self.run_in_database(tables.read_intake_state)
+        self._sites = decoding.try_decode(saved.get("sites", b""), RecentSites) or self._sites
+        if expiry_time := decoding.try_decode(saved.get("expiry_time", b""), float):
+            self.clock_guard.expiry_time = expiry_time
+
+    def _observe_clock(self) -> float:
+        now = self._clock()
+        self.clock_guard.observe(now, self.uptime())
+        return now
+
+    def _acknowledge(self, node: str, batch: SeriesBatch) -> bool:
+        """Queue an answer, unless the device might learn a wrong time from it."""
+        if self.clock_guard.has_jumped:
+            return False
+        self.answers[node] = [*self.answers.get(node, ()), batch.id][-BATCHES_PER_DEVICE_MAX:]
+        self.answers_due.set()
+        if node in self._held and not batch.backlog:
+            del self._held[node]
+        return True
+
+    def _hold(self, node: str, reason: HoldReason) -> None:
+        self._held[node] = HeldBatches(node=node, reason=reason, at=self._clock())
+
+    def _count_dropped(self, node: str, reason: DropReason, points: int) -> None:
+        if not points:
+            return
+        now = self._clock()
+        before = self._dropped.get((node, reason))
+        if before and now - before.at < DAY:
+            points += before.points
+        self._dropped[node, reason] = DroppedPoints(node=node, reason=reason, points=points, at=now)
+
+    def _notify(self) -> None:
+        for callback in self.after_commit:
+            callback()
+
+    async def _run_in_thread(self, function: Callable[[], ResultT]) -> ResultT:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function)
