@@ -69,8 +69,8 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
     now: float
     oldest: float
     """The time of the oldest acceptable point."""
-    is_starting: bool
-    """Whether the hub may not have set its clock or noticed a restore yet."""
+    is_unsettled: bool
+    """Whether the hub's clock went back, or the hub has only just started."""
 
     def check(self, node: str, batch: SeriesBatch) -> BatchVerdict:
         ledger = self.state.ledger
@@ -119,7 +119,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
 
     def _may_be_behind(self, device: str) -> bool:
         latest = self.state.reports.get(device)
-        if self.is_starting or self.state.recovery.is_recovering or latest is None:
+        if self.is_unsettled or self.state.recovery.is_recovering or latest is None:
             return True
         return bool(recovery.lost_document_names(self.state.cache, latest.report))
 

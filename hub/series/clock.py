@@ -1,7 +1,5 @@
 """Protects the history and the devices' timestamps from a hub clock that jumps."""
 
-import math
-
 from edge.telemetry.series import READING_LEAD_MAX
 from edge.units import HOUR
 
@@ -15,8 +13,8 @@ class ClockGuard:
     """Compares the wall clock with the machine's uptime."""
 
     def __init__(self) -> None:
-        self.expiry_time = math.inf
-        """The time by which points expire. It follows the clock, but at most at double speed."""
+        self.reached = 0.0
+        """The latest plausible time. It follows the clock forwards, at most at double speed."""
         self._uptime = 0.0
         self._booted_at: float | None = None
         self._jumped_at: float | None = None
@@ -27,7 +25,8 @@ class ClockGuard:
 
     def observe(self, now: float, uptime: float) -> None:
         elapsed = 0.0 if self._booted_at is None else uptime - self._uptime
-        self.expiry_time = min(now, self.expiry_time + EXPIRY_SPEED_MAX * elapsed)
+        before = self.reached or now
+        self.reached = max(before, min(now, before + EXPIRY_SPEED_MAX * elapsed))
         self._uptime = uptime
         if self._booted_at is None or abs(now - uptime - self._booted_at) < JUMP_MIN:
             self._accept(now)

@@ -192,13 +192,15 @@ class SeriesService:
             self._has_backlog.clear()
         await self._load()
         now = self._observe_clock()
+        reached = self.clock_guard.reached
+        is_starting = self.uptime() - self._started_at < STARTUP_GRACE
         validator = BatchValidator(
             state=self._get_state(),
             sites=self._sites,
             now=now,
             # Alerts and remote write also need the backlog that is older than the retention.
-            oldest=max(self.clock_guard.expiry_time - self.retention - READING_AGE_MAX, 0),
-            is_starting=self.uptime() - self._started_at < STARTUP_GRACE,
+            oldest=max(min(now, reached) - self.retention - READING_AGE_MAX, 0),
+            is_unsettled=is_starting or now < reached - DAY,
         )
         verdicts = [validator.check(node, batch) for node, batch in batches]
         accepted = [each for verdict in verdicts for each in verdict.accepted]
@@ -218,8 +220,8 @@ class SeriesService:
     async def maintain(self) -> None:
         """Apply the retention and the size limit, and save what a restart needs."""
         await self._load()
-        self._observe_clock()
-        expiry_time = self.clock_guard.expiry_time
+        now = self._observe_clock()
+        expiry_time = min(now, self.clock_guard.reached)
         trim = partial(self.database.trim, expiry_time - self.retention, self.max_size)
         has_more = True
         while has_more:
@@ -228,7 +230,7 @@ class SeriesService:
         self._sites.refresh(self._get_state(), expiry_time)
         values = {
             "sites": msgspec.json.encode(self._sites),
-            "expiry_time": msgspec.json.encode(expiry_time // HOUR * HOUR),
+            "reached": msgspec.json.encode(self.clock_guard.reached // HOUR * HOUR),
         }
         if values != self._saved:
             await self.run_in_database(partial(tables.write_intake_state, values=values))
@@ -239,8 +241,8 @@ class SeriesService:
             return
         saved = self._saved = await self.run_in_database(tables.read_intake_state)
         self._sites = decoding.try_decode(saved.get("sites", b""), RecentSites) or self._sites
-        if expiry_time := decoding.try_decode(saved.get("expiry_time", b""), float):
-            self.clock_guard.expiry_time = expiry_time
+        if reached := decoding.try_decode(saved.get("reached", b""), float):
+            self.clock_guard.reached = reached
 
     def _observe_clock(self) -> float:
         now = self._clock()

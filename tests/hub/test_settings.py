@@ -138,6 +138,8 @@ def test_certificate_covers_every_name_and_listening_address(tmp_path: Path) -> 
         ("announce = 'perhaps'", "true or false"),
         ("certificate_days = 0", "number of days"),
         ("certificate_days = 'nan'", "number of days"),
+        ("metrics_retention = 30", "30d"),
+        ("metrics_retention = '1 month'", "30d"),
         ("blobs_max = 20", "20GiB"),
         ("blobs_max = 'much'", "20GiB"),
         ("url = ", "hub.toml"),
@@ -159,6 +161,8 @@ def test_rendered_toml_loads_to_the_same_settings(tmp_path: Path) -> None:
         announce="no",
         certificate_days="30",
         blobs_max="2GiB",
+        metrics_retention="7d",
+        metrics_max_size="1GiB",
     )
     assert config.blobs_max == 2 << 30
     text = settings.render_toml(config)

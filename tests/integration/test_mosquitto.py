@@ -49,12 +49,13 @@ async def test_device_reads_its_retained_messages_over_mutual_tls(site):
             assert await messages(device, 1) == [(f"{ROOT}/nodes/n1/desired", b"plan")]
 
 
-MAY_WRITE = ["report", "status", "event", "documents"]
+MAY_WRITE = ["report", "status", "event", "documents", "telemetry/series"]
 MAY_WRITE += ["telemetry/system", "telemetry/past", "telemetry/workload/web/proxy"]
 MAY_NOT_WRITE = [
     "nodes/n1/desired",
     "nodes/n1/secrets",
     "nodes/n1/plan",
+    "nodes/n1/stored",
     "nodes/n1/telemetry",
     "nodes/n1/telemetry/x",
     "nodes/n1/telemetry/system/x",

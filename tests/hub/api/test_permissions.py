@@ -30,6 +30,7 @@ EXPECTED = {
     "operator": [
         "DELETE /v1/certificates/{name}",
         "DELETE /v1/links/{name}",
+        "DELETE /v1/series",
         "GET /v1/nodes/{name}/calls/{call}",
         "POST /v1/broker/checks",
         "POST /v1/links",
@@ -59,6 +60,8 @@ EXPECTED = {
         "GET /v1/neighbours",
         "GET /v1/nodes",
         "GET /v1/nodes/{name}/telemetry",
+        "GET /v1/series",
+        "GET /v1/series/{id}/points",
         "GET /v1/telemetry",
         "GET /v1/upgrade",
         "GET /v1/vouchers",
