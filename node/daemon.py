@@ -84,6 +84,7 @@ class _Daemon:
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
         self.services: ServiceRegistry = ServiceRegistry(self, Exchange(settings))
+        self.custom_metrics.load_recorder = self.services.readings.load
         self.failover: FailoverService = self._build_failover()
         self.hub: HubConnection = self._build_hub_connection()
         self.hub_proxy: HubProxy = HubProxy(
@@ -109,7 +110,7 @@ class _Daemon:
             traffic=self.network,
             changed=self.wakeup.functions,
         )
-        self.telemetry = self._build_telemetry()
+        self.telemetry: MetricsReporter = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
 
     async def serve(self) -> None:
@@ -158,6 +159,8 @@ class _Daemon:
             for task in tasks:
                 task.cancel()
         self.failover.close()
+        if self.services.readings.loaded:
+            self.services.readings.loaded.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_last_sent_sequence()
 

@@ -27,6 +27,7 @@ from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
 from node.settings import Settings
+from node.telemetry.loop import MetricsReporter
 from node.upgrade import triggers as upgrade_triggers
 from node.upgrade.exchange import Exchange
 from node.upgrade.triggers import UpdaterWatcher
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
+    from node.readings.service import ReadingsService
     from node.reboot.coordinator import Coordinator
     from node.remote.call import RemoteCall
     from node.remote.dispatcher import CallDispatcher
@@ -74,6 +76,7 @@ class DaemonParts(Protocol):
     hub: HubConnection
     hub_proxy: HubProxy
     reconciler: Reconciler
+    telemetry: MetricsReporter
 
     @property
     def reporter(self) -> StatusSource: ...
@@ -122,6 +125,9 @@ class ServiceRegistry:
             self._create_floating_address,
             is_needed=lambda: bool(peers.floating_address(agent.ledger)),
             wakes_on=("startup", "status", "neighbours"),
+        )
+        self.readings = LazyService(
+            self._create_readings, has_stored_state=self._has_readings, wakes_on=("timer",)
         )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.calls = LazyService(self._create_call_dispatcher)
@@ -291,6 +297,17 @@ class ServiceRegistry:
         from node.floating.service import FloatingAddressService
 
         return FloatingAddressService(self._daemon.failover, self._daemon.network)
+
+    def _has_readings(self) -> bool:
+        settings = self._daemon.settings
+        return settings.readings_log.exists() or settings.readings_folder.exists()
+
+    def _create_readings(self) -> "ReadingsService":
+        from node.readings.service import ReadingsService
+
+        daemon = self._daemon
+        bandwidth = daemon.telemetry.bandwidth
+        return ReadingsService(daemon.agent, daemon.settings, daemon.hub, bandwidth, daemon.clock)
 
     def _create_sharing(self) -> "SharingService":
         from node.images.sharing.service import SharingService

@@ -34,6 +34,8 @@ class UplinkProfile:
 
     telemetry_every: float
     """Seconds between telemetry messages of the device, and of each workload."""
+    series_every: float
+    """Seconds between batches of application metrics."""
     sample_every: float
     """Seconds between metric samples."""
     telemetry_budget: float
@@ -51,6 +53,7 @@ UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
     # are the only way to notice a broker that lost power.
     "lan": UplinkProfile(
         telemetry_every=60.0,
+        series_every=60.0,
         sample_every=20.0,
         telemetry_budget=3e6,
         keepalive=15,
@@ -59,6 +62,7 @@ UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
     # 5 MB a month for telemetry is 166 kB a day.
     "wan": UplinkProfile(
         telemetry_every=600.0,
+        series_every=3600.0,
         sample_every=60.0,
         telemetry_budget=160e3,
         keepalive=300,
@@ -67,6 +71,7 @@ UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
     # One MB a month is 33 kB a day: pings take 15 of it.
     "metered": UplinkProfile(
         telemetry_every=6 * 3600.0,
+        series_every=6 * 3600.0,
         sample_every=300.0,
         telemetry_budget=8e3,
         keepalive=1200,
@@ -137,13 +142,27 @@ class Settings:
         return Path("/run/tutti-replication") if self.guard == "unit" else self.run / "replication"
 
     @property
+    def readings_folder(self) -> Path:
+        """Return the folder of the application metrics that the hub has not stored yet."""
+        return self.state / "readings"
+
+    @property
+    def readings_log(self) -> Path:
+        """Return the write-ahead log of the application metrics that are only in memory."""
+        return self.run / "readings.log"
+
+    @property
     def uplink_profile(self) -> UplinkProfile:
         """Return the bandwidth profile (lan, wan or metered) with this device's overrides."""
         profile = UPLINK_PROFILES[self.uplink]
         if every := self.telemetry_every:
             sample = min(every, profile.sample_every)
             profile = replace(
-                profile, telemetry_every=every, sample_every=sample, telemetry_budget=math.inf
+                profile,
+                telemetry_every=every,
+                series_every=every,
+                sample_every=sample,
+                telemetry_budget=math.inf,
             )
         if self.telemetry_budget:
             profile = replace(profile, telemetry_budget=self.telemetry_budget)

@@ -17,8 +17,10 @@ def is_clock_synchronised(since_boot: float) -> bool:
 
     Many boards boot with the time of the power cut until NTP corrects it.
     """
-    if since_boot >= MAX_NTP_WAIT_SECONDS:
-        return True
+    return since_boot >= MAX_NTP_WAIT_SECONDS or has_ntp_time()
+
+
+def has_ntp_time() -> bool:
     if adjtimex_status() in {ADJTIMEX_NOT_PERMITTED, ADJTIMEX_TIME_ERROR}:
         return TIMESYNC_FLAG_FILE.exists()
     return True

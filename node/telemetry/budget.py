@@ -24,6 +24,8 @@ class BandwidthBudget:
     """A token bucket of ``daily`` bytes per day; `math.inf` means unlimited."""
 
     daily: float
+    reserved: float = 0.0
+    """The bytes a day that application metrics use (`node.readings.schedule`)."""
     left: float = 0.0
     _at: float = math.nan
 
@@ -46,7 +48,7 @@ class BandwidthBudget:
             return True
         elapsed = 0.0 if math.isnan(self._at) else max(0.0, now - self._at)
         self._at = now
-        self.left = min(self.capacity, self.left + elapsed * self.daily / DAY)
+        self.left = min(self.capacity, self.left + elapsed * (self.daily - self.reserved) / DAY)
         return self.left - self.capacity * (1.0 - share) >= min(size, self.capacity * share)
 
     def spend(self, size: int) -> None:

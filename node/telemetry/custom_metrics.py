@@ -68,16 +68,17 @@ def parse_metrics(text: bytes) -> dict[str, float] | ErrorResponse:
     if len(values) > MAX_CUSTOM_METRICS:
         return ErrorResponse(f"too many metrics ({len(values)}): send {MAX_CUSTOM_METRICS} at most")
     for name, value in values.items():
-        if problem := _problem(name, value):
+        if problem := check_metric(name, value):
             return ErrorResponse(problem)
     return {keys.CUSTOM_METRIC_PREFIX + name: value for name, value in values.items()}
 
 
-def _problem(name: str, value: float) -> str:
+def check_metric(name: str, value: float) -> str:
+    """Return why a metric's name or value is invalid, or ""."""
     if not keys.CUSTOM_METRIC_PATTERN.fullmatch(name):
         return f"invalid metric name {name[:60]!a}: {METRIC_NAME_HINT}"
     if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
         return f"invalid metric name {name}: {keys.MIN_SUFFIX} and {keys.MAX_SUFFIX} are reserved"
     if not messages.is_number(value, at_most=messages.METRIC_VALUE_MAX):
-        return f"invalid value for {name}: it is larger than 2^53"
+        return f"invalid value for {name}: it is NaN or larger than 2^53"
     return ""

@@ -9,9 +9,10 @@ import asyncio
 import os
 import shutil
 import socket
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from msgspec import Struct, field
 
@@ -31,10 +32,18 @@ FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
 """Open permissions, as a container may run as any user. Only its workload mounts the folder."""
 
 
+class PostRecorder(Protocol):
+    """Records a workload's posts as time series; see `node.readings.service`."""
+
+    def record_array(self, workload: str, body: bytes) -> ErrorResponse | None: ...
+    def record_flat(self, workload: str, metrics: Mapping[str, float]) -> None: ...
+
+
 class CustomMetricsServer(Struct):
     """Serves the Unix sockets on which workloads post their custom metrics."""
 
     folder: Path
+    load_recorder: Callable[[], PostRecorder] | None = None
     _listeners: dict[str, socket.socket] = field(default_factory=dict)
     _new: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
     _published: dict[str, dict[str, SeriesSummary]] = field(default_factory=dict)
@@ -97,7 +106,12 @@ class CustomMetricsServer(Struct):
             if not more:
                 return b""
             data += more
-        metrics = body if isinstance(body, ErrorResponse) else custom_metrics.parse_metrics(body)
+        if isinstance(body, ErrorResponse):
+            return body.to_http_bytes
+        if self.load_recorder and body.lstrip().startswith(b"["):
+            error = self.load_recorder().record_array(name, body)
+            return error.to_http_bytes if error else custom_metrics.OK_RESPONSE
+        metrics = custom_metrics.parse_metrics(body)
         if isinstance(metrics, ErrorResponse):
             return metrics.to_http_bytes
         return self._record(name, metrics)
@@ -108,6 +122,8 @@ class CustomMetricsServer(Struct):
             problem = f"too many metric names: a workload may use at most {MAX_CUSTOM_METRICS}"
             return ErrorResponse(problem).to_http_bytes
         self._published[name] = aggregation.add_metrics_sample(before, metrics)
+        if self.load_recorder:
+            self.load_recorder().record_flat(name, metrics)
         return custom_metrics.OK_RESPONSE
 
 

@@ -62,7 +62,7 @@ class MetricsReporter:
     wall: Callable[[], float]
     buffered: tuple[BacklogEntry, ...] = ()
     _pending: PendingMetrics = field(init=False)
-    _budget: BandwidthBudget = field(init=False)
+    bandwidth: BandwidthBudget = field(init=False)
     _wall: ClockJumpDetector = field(init=False)
     _measured_at: float = math.nan
     _sample_at: float = -math.inf
@@ -74,7 +74,7 @@ class MetricsReporter:
 
     def __post_init__(self) -> None:
         self._pending = PendingMetrics(interval=self.profile.telemetry_every)
-        self._budget = BandwidthBudget(daily=self.profile.telemetry_budget)
+        self.bandwidth = BandwidthBudget(daily=self.profile.telemetry_budget)
         self._wall = ClockJumpDetector(self.wall() - self.clock())
 
     async def run(self) -> None:
@@ -147,11 +147,11 @@ class MetricsReporter:
 
     async def _send_within_budget(self, leaf: str, payload: bytes, *, share: float) -> bool:
         size = budget.wire_size(leaf, payload)
-        if not self._budget.allows_sending(size, self.clock(), share=share):
+        if not self.bandwidth.allows_sending(size, self.clock(), share=share):
             return False
         if not await self.send(leaf, payload):
             return False
-        self._budget.spend(size)
+        self.bandwidth.spend(size)
         return True
 
     @property
@@ -172,7 +172,7 @@ class MetricsReporter:
         now = self.clock()
         seconds = BACKLOG_WRITE_INTERVAL
         # Without budget for a backlog, only the next current message can cover a short outage.
-        if self._budget.allows_sending(0, now, share=BACKLOG_BANDWIDTH_SHARE):
+        if self.bandwidth.allows_sending(0, now, share=BACKLOG_BANDWIDTH_SHARE):
             seconds = min(seconds, max(BACKLOG_WINDOW_MIN, self.profile.telemetry_every))
         self._unwritten += self._pending.pop_windows_longer_than(seconds)
         oldest_at = min((window.at - window.lasts for _, window in self._unwritten), default=now)

@@ -1,7 +1,7 @@
 """Metrics not yet sent: one aggregation window for the device and for each workload.
 
-Each has its own send interval. The device goes first, then the workload that has waited
-longest, so none starves when the bandwidth budget is too small for all.
+Each has its own send interval. The device goes first, but not twice in a row; then the workload
+that has waited longest. So none starves when the bandwidth budget is too small for all.
 """
 
 import math
@@ -34,8 +34,10 @@ class PendingMetrics(Struct, kw_only=True):
 
     def next_workload_to_send(self, now: float) -> str | None:
         """Return the workload whose metrics are due to be sent next, or None."""
+        was_device_last = next(reversed(self._sent_at), None) == DEVICE_METRICS_KEY
+        first = None if was_device_last else DEVICE_METRICS_KEY
         waiting = [
-            (name != DEVICE_METRICS_KEY, self._sent_at.get(name, -math.inf), name)
+            (name != first, self._sent_at.get(name, -math.inf), name)
             for name in self.windows
             if now >= self._sent_at.get(name, -math.inf) + self.interval
         ]

@@ -49,6 +49,8 @@ DUPLICATE_REPORT_WINDOW = 2.0
 """Seconds for which a report is not repeated. One change often requests several reports."""
 EVENT_BATCH_SIZE = 100
 """Events sent after a reconnect before the next report goes out."""
+SERIES_SCHEMA = 12
+"""Hubs with this schema version store application metrics."""
 HUB_SCHEMA_VERSION_TIMEOUT = 10.0
 """Seconds to wait for a hub to announce its schema version, after its first document.
 
@@ -82,6 +84,8 @@ class HubConnection(Struct, kw_only=True):
     """Called when the connection goes up or down."""
     proxies: Callable[[], Sequence[tuple[str, int]]] = tuple
     """Returns the addresses of neighbours that can proxy to the broker."""
+    on_stored: Callable[[bytes], None] = lambda _: None
+    """Receives the hub's acknowledgements of application metrics."""
     state: str = "not connected yet"
     refused: asyncio.Event = field(default_factory=asyncio.Event)
     """Set while the broker refuses us: the certificate may have to be renewed."""
@@ -113,6 +117,7 @@ class HubConnection(Struct, kw_only=True):
     """The last report, without its sequence number, and when it was sent."""
     _notice_due: asyncio.TimerHandle | None = None
     _broker: MqttClient | None = None
+    _has_stored_subscription: bool = False
     _trust: int = 0
     """The version of the trust document when the retained messages were last requested."""
     _hubs: tuple[tuple[HubSite, ...], str] = ((), "")
@@ -140,6 +145,11 @@ class HubConnection(Struct, kw_only=True):
     def is_connected(self) -> bool:
         """Return whether the broker can be reached now."""
         return self._broker is not None and self._broker.is_connected
+
+    @property
+    def accepts_series(self) -> bool:
+        """Return whether the hub has announced a version that stores application metrics."""
+        return bool(self._reads_parts) and self._reads.hub >= SERIES_SCHEMA
 
     @property
     def proxy_url(self) -> str:
@@ -291,6 +301,22 @@ class HubConnection(Struct, kw_only=True):
         topic = messages.topic(self._fleet, self._name, leaf)
         return await self._broker.publish(topic, payload) is not PublishResult.OFFLINE
 
+    async def send_series(self, payload: bytes) -> PublishResult:
+        """Publish a batch of application metrics.
+
+        The subscription to the answers lasts for one connection. Otherwise a broker with old
+        access rules that disconnects such a subscriber would do so at every reconnect.
+        """
+        if self._broker is None:
+            return PublishResult.OFFLINE
+        if not self._has_stored_subscription:
+            answers = topics.stored(self._fleet, self._name)
+            result = await self._broker.replace_subscription(answers, "")
+            if not result:
+                return result
+            self._has_stored_subscription = True
+        return await self._broker.publish(topics.telemetry_series(self._fleet, self._name), payload)
+
     async def announce_online(self) -> None:
         """Publish the online status, and the events logged while offline."""
         await self._publish(self._status_topic, _encode_status("online"), retain=True)
@@ -346,6 +372,7 @@ class HubConnection(Struct, kw_only=True):
     def _on_event(self, event: Connected | Disconnected | MqttMessage) -> None:
         match event:
             case Connected():
+                self._has_stored_subscription = False
                 self._last_report = None
                 self.state = "connected"
                 if self._proxy is not None:
@@ -373,6 +400,8 @@ class HubConnection(Struct, kw_only=True):
             self.on_mesh(message.payload)
         elif message.topic == topics.call(fleet, name):
             self.on_call(message.payload)
+        elif message.topic == topics.stored(fleet, name):
+            self.on_stored(message.payload)
         elif message.topic == topics.soon(fleet):
             self.on_work()
         elif message.topic == topics.wanted(fleet, name):

@@ -47,3 +47,10 @@ def test_pop_longer_than_removes_long_windows():
 
 def test_limits_the_number_of_workloads():
     assert len(pending_for(*map(str, range(1000))).windows) == REPORTED_WORKLOADS_MAX
+
+
+def test_small_budget_does_not_starve_the_workloads():
+    pending = pending_for("web/a", DEVICE_METRICS_KEY)
+    pending.mark_sent(DEVICE_METRICS_KEY, 0.0)
+    pending.add(DEVICE_METRICS_KEY, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0))
+    assert pending.next_workload_to_send(100.0) == "web/a"

@@ -1,0 +1,1 @@
+"""Application metrics: records readings, and stores them until the hub has committed them."""

@@ -1,0 +1,140 @@
+"""Validates readings from any source, and adds them to their windows."""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from edge.telemetry.series import SENSOR_NAME_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, is_sensor_name
+from edge.units import DAY, HOUR
+from node.readings import schedule
+from node.readings.schedule import SeriesBudget, SeriesUsage
+from node.readings.store import BUFFER_WINDOWS_MAX, ReadingStore
+from node.readings.windows import SeriesWindow
+from node.telemetry import custom_metrics
+
+ONE_SECOND_WINDOWS_MAX = 50_000
+"""While the time is unknown, so are the windows' edges, and readings are kept by the second.
+
+After this many, flash wear matters more: an extreme may then appear one window late.
+"""
+POINT_SIZE_SMOOTHING = 0.05
+TOO_MANY_SERIES = f"too many series: a device records at most {SERIES_PER_DEVICE_MAX}"
+TOO_MANY_BACKDATED = "too many backdated readings for the buffer or the bandwidth budget: try later"
+TIME_HINT = "give seconds since 1970, less than 14 days ago and less than 10 minutes ahead"
+
+
+class Reading(NamedTuple):
+    """One value of a series. Without ``at``, it has the time of receipt."""
+
+    key: SeriesKey
+    value: float
+    at: float | None = None
+
+
+class Recorder:
+    """The entry point for the readings of the socket and of MQTT subscriptions."""
+
+    def __init__(self, store: ReadingStore, budget: SeriesBudget) -> None:
+        self.clock = store.clock
+        self.listeners: list[Callable[[Sequence[Reading]], None]] = []
+        """Each is called with the accepted readings, whose ``at`` is by `clock`."""
+        self.series_refused_at: float | None = None
+        """The uptime when a reading was last refused because of the limit on series."""
+        self._store = store
+        self._budget = budget
+        self._series: dict[SeriesKey, SeriesUsage] = {}
+        self._one_second_windows = 0
+        for window in store.buffer.values():
+            self._track_series(window.key, window.last)
+            self._track_window(window)
+        self.update_schedule()
+
+    def record(self, readings: Sequence[Reading]) -> str:
+        """Store all readings and return "", or store none and return the reason."""
+        timed = []
+        for reading in readings:
+            if problem := _check_reading(reading):
+                return problem
+            timestamp = self.clock.timestamp(reading.at)
+            if timestamp is None:
+                return f"invalid time {reading.at}: {TIME_HINT}"
+            timed.append((reading, *timestamp))
+        if not all(self._has_room_at(at) for _, at, _ in timed):
+            return TOO_MANY_BACKDATED
+        if not self._admit_series(readings):
+            self.series_refused_at = self.clock.sources.uptime()
+            return TOO_MANY_SERIES
+        added = [self._to_window(*each) for each in timed]
+        self._charge_new_windows(added)
+        self._store.add(added)
+        for listener in self.listeners:
+            listener([Reading(each.key, each.last, each.at) for each in added])
+        return ""
+
+    def update_schedule(self) -> None:
+        self._forget_series(silent_for=DAY)
+        self._budget.update(self._series.values(), self.clock.sources.uptime())
+
+    def _has_room_at(self, at: float) -> bool:
+        """Only readings at arbitrary times can create windows faster than the schedule allows."""
+        if abs(at - self.clock.now()) <= 2 * self._budget.schedule.window:
+            return True
+        return len(self._store.buffer) < BUFFER_WINDOWS_MAX // 4 and self._budget.days_in_debt < 1
+
+    def _admit_series(self, readings: Sequence[Reading]) -> bool:
+        keys = {each.key for each in readings}
+        has_new = not keys <= self._series.keys()
+        if has_new and len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
+            self._forget_series(silent_for=HOUR)
+            if len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
+                return False
+        for reading in readings:
+            self._track_series(reading.key, float(reading.value))
+        if has_new:
+            self.update_schedule()
+        return True
+
+    def _forget_series(self, silent_for: float) -> None:
+        oldest = self.clock.sources.uptime() - max(silent_for, self._budget.schedule.every)
+        self._series = {key: each for key, each in self._series.items() if each.used_at > oldest}
+
+    def _track_series(self, key: SeriesKey, value: float) -> None:
+        uptime = self.clock.sources.uptime()
+        size = schedule.point_size(key, value)
+        if usage := self._series.get(key):
+            usage.used_at = uptime
+            usage.point_bytes += (size - usage.point_bytes) * POINT_SIZE_SMOOTHING
+        else:
+            header = schedule.header_size(key)
+            self._series[key] = SeriesUsage(header_bytes=header, point_bytes=size, used_at=uptime)
+
+    def _track_window(self, window: SeriesWindow) -> None:
+        usage = self._series[window.key]
+        if not window.boot and window.end > usage.window.stop:
+            usage.window = range(window.start, window.end)
+
+    def _to_window(self, reading: Reading, at: float, boot: str) -> SeriesWindow:
+        at = at * 1000 // 1 / 1000  # more digits would only enlarge the spool
+        seconds = self._budget.schedule.window
+        if not boot:
+            seconds = schedule.window_length(at, self._series[reading.key].window, seconds)
+        elif self._one_second_windows < ONE_SECOND_WINDOWS_MAX:
+            seconds = 1
+        value = float(reading.value)
+        window = SeriesWindow(reading.key, at, seconds, value, value, value, boot=boot)
+        self._track_window(window)
+        return window
+
+    def _charge_new_windows(self, added: Sequence[SeriesWindow]) -> None:
+        for key, _, seconds, _ in {each.id for each in added if each.id not in self._store.buffer}:
+            size = self._series[key].point_bytes
+            if seconds == 1:
+                self._one_second_windows += 1
+                size /= self._budget.schedule.window
+            self._budget.charge(size)
+
+
+def _check_reading(reading: Reading) -> str:
+    if not is_sensor_name(reading.key.sensor):
+        name = reading.key.sensor[:SENSOR_NAME_MAX]
+        return f"invalid sensor name {name!a}: use at most {SENSOR_NAME_MAX} printable characters"
+    return custom_metrics.check_metric(reading.key.name, reading.value)

@@ -1,0 +1,121 @@
+"""Fits application metrics into the bandwidth budget: send less often, then widen the windows.
+
+Points are charged when they are recorded, so a backlog is already paid for and drains at once.
+"""
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from edge.telemetry.series import BATCH_MAX_BYTES, SeriesKey
+from edge.units import DAY, HOUR
+from node.readings import windows
+from node.settings import UplinkProfile
+from node.telemetry.budget import MESSAGE_OVERHEAD_BYTES, BandwidthBudget
+
+WINDOW_LENGTHS = (60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200, 86_400)
+SEND_INTERVALS = (*WINDOW_LENGTHS, 2 * 86_400, 4 * 86_400, 7 * 86_400)
+WINDOWS_PER_MESSAGE_MAX = 24
+BUDGET_SHARE = 0.75
+FLAT_POSTS_BUDGET_SHARE = 0.5
+"""Flat posts also go to the workloads' own topics, which need their part of the budget."""
+SPEED_UP_MARGIN = 0.9
+"""A faster schedule must fit into this part of the allowance, or two would alternate."""
+EXCHANGE_BYTES = 2 * MESSAGE_OVERHEAD_BYTES + 220
+"""A batch without series and its acknowledgement, with their topics."""
+SERIES_SYNTAX_BYTES = 44
+POINT_SYNTAX_BYTES = 11
+MEAN_DIGITS = 19
+
+
+class SendSchedule(NamedTuple):
+    """The seconds in a window, and between two messages."""
+
+    window: int
+    every: int
+
+
+class SeriesUsage(Struct, kw_only=True):
+    """The size and the last use of an active series."""
+
+    header_bytes: int
+    point_bytes: float
+    used_at: float
+    """Seconds since boot."""
+    window: range = range(0)
+    """The seconds of the newest window."""
+
+
+class SeriesBudget:
+    """Chooses the schedule, and reserves its traffic in the device's budget for all metrics."""
+
+    def __init__(self, profile: UplinkProfile, shared: BandwidthBudget, uptime: float) -> None:
+        longest = min(HOUR, profile.telemetry_every)
+        window = max((e for e in WINDOW_LENGTHS if e <= longest), default=WINDOW_LENGTHS[0])
+        every = max(window, int(min(profile.series_every, SEND_INTERVALS[-1])) // window * window)
+        self.normal = SendSchedule(window, every)
+        self.schedule = self.normal
+        self.has_flat_posts = False
+        self.has_series = False
+        self._total = profile.telemetry_budget
+        self._shared = shared
+        self._debt = 0.0
+        self._updated_at = uptime
+
+    @property
+    def allowance(self) -> float:
+        """Return the most bytes a day that application metrics may use."""
+        return self._total * (FLAT_POSTS_BUDGET_SHARE if self.has_flat_posts else BUDGET_SHARE)
+
+    @property
+    def days_in_debt(self) -> float:
+        return self._debt / self.allowance
+
+    def charge(self, size: float) -> None:
+        self._debt += size
+
+    def update(self, series: Collection[SeriesUsage], uptime: float) -> None:
+        """Pay off charges for the time that has passed, and choose the schedule."""
+        repaid = self._shared.reserved * (uptime - self._updated_at) / DAY
+        self._debt = max(0.0, self._debt - repaid)
+        self._updated_at = uptime
+        self.has_series = bool(series)
+        headers = sum(each.header_bytes for each in series)
+        points = sum(each.point_bytes for each in series)
+        for schedule in self._schedules():
+            size = headers + points * schedule.every / schedule.window
+            size += EXCHANGE_BYTES * -(-size // BATCH_MAX_BYTES)
+            daily = size * DAY / schedule.every
+            if daily <= self.allowance * (SPEED_UP_MARGIN if schedule < self.schedule else 1.0):
+                break
+        self.schedule = schedule
+        # Retries, alerts and backdated readings come on top of the schedule.
+        extra = max(0.0, self._debt - size)
+        self._shared.reserved = min(self.allowance, daily + extra * DAY / HOUR)
+
+    def _schedules(self) -> Iterator[SendSchedule]:
+        yield self.normal
+        for window in WINDOW_LENGTHS[WINDOW_LENGTHS.index(self.normal.window) :]:
+            longest = window * WINDOWS_PER_MESSAGE_MAX
+            for every in SEND_INTERVALS:
+                if self.normal.every <= every <= longest and every % window == 0:
+                    yield SendSchedule(window, every)
+
+
+def header_size(key: SeriesKey) -> int:
+    return SERIES_SYNTAX_BYTES + len("".join(key).encode())
+
+
+def point_size(key: SeriesKey, value: float) -> int:
+    digits = len(repr(value))
+    last = MEAN_DIGITS if windows.aggregation_of(key) == "mean" else digits
+    return POINT_SYNTAX_BYTES + 2 * digits + last
+
+
+def window_length(at: float, newest: range, wanted: int) -> int:
+    """Return the length nearest to ``wanted`` whose window does not overlap the newest one."""
+    if int(at) in newest:
+        return len(newest)
+    fitting = (e for e in WINDOW_LENGTHS if e <= wanted and at // e * e >= newest.stop)
+    return max(fitting, default=wanted)

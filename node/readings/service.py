@@ -1,0 +1,110 @@
+"""The optional service that runs store and forward, and takes the posts of workloads."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from random import Random
+
+from edge import files
+from edge.async_events import wait_for_event
+from edge.telemetry import keys, sources
+from edge.telemetry.series import SeriesKey
+from node.desired.agent import Agent
+from node.lazy_service import OptionalService
+from node.readings import posts
+from node.readings.clock import ClockSources
+from node.readings.pipeline import ReadingPipeline, SeriesUplink
+from node.readings.recorder import TOO_MANY_BACKDATED, Reading
+from node.readings.schedule import SeriesBudget
+from node.readings.store import ReadingStore
+from node.runs import clock
+from node.settings import Settings
+from node.telemetry.budget import BandwidthBudget
+from node.telemetry.custom_metrics import ErrorResponse
+
+BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
+SEND_PAUSE = 0.1
+"""Seconds between uploads, which leaves the link and the CPU to others during a backlog."""
+
+
+class ReadingsService(OptionalService):
+    """Runs until the daemon exits, so a backlog drains after its workload has left the device."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        settings: Settings,
+        uplink: SeriesUplink,
+        bandwidth: BandwidthBudget,
+        uptime: Callable[[], float],
+    ) -> None:
+        rng = Random()  # noqa: S311 - for IDs and jitter, not for security
+        clocks = ClockSources(
+            boot_id=files.read_small_file_or_empty(BOOT_ID_PATH).strip(),
+            uptime=uptime,
+            wall=agent.device.clock,
+            is_synchronised=clock.has_ntp_time,
+            time_floor=lambda: agent.ledger.floor,
+        )
+        store = ReadingStore(settings, clocks, rng.randbytes(4).hex())
+        budget = SeriesBudget(settings.uplink_profile, bandwidth, uptime())
+        self._pipeline = ReadingPipeline(store, budget, uplink, agent.problems, rng)
+        self.recorder = self._pipeline.recorder
+        self.sender = self._pipeline.sender
+        self._agent = agent
+        self._send_due = asyncio.Event()
+        self._sources: dict[str, str] = {}
+        uplink.on_stored = self._handle_answer
+
+    async def run(self) -> None:
+        while True:
+            self._send_due.clear()
+            await self._pipeline.send()
+            await asyncio.sleep(SEND_PAUSE)
+            await wait_for_event(self._send_due, self.sender.seconds_until_close())
+
+    def wake(self) -> None:
+        """Save here and not in `run`, which a stalled link can block."""
+        self._pipeline.maintain()
+        self._send_due.set()
+
+    def close(self) -> None:
+        self._pipeline.store.close()
+
+    def record_array(self, workload: str, body: bytes) -> ErrorResponse | None:
+        """Record a posted array; ``workload`` is ``deployment/workload``."""
+        source = self._find_source(workload)
+        if not source:
+            return ErrorResponse(f"{workload} is not assigned to this device", "409 Conflict")
+        readings = posts.parse_readings(body, source)
+        problem = readings if isinstance(readings, str) else self.recorder.record(readings)
+        if problem == TOO_MANY_BACKDATED:
+            return ErrorResponse(problem, "429 Too Many Requests")
+        return ErrorResponse(problem) if problem else None
+
+    def record_flat(self, workload: str, metrics: Mapping[str, float]) -> None:
+        """Record the metrics that fit. The others still reach the workload's own topic."""
+        source = self._find_source(workload)
+        if not source:
+            return
+        self._pipeline.budget.has_flat_posts = True
+        readings = [
+            Reading(SeriesKey(source, "", name.removeprefix(keys.CUSTOM_METRIC_PREFIX)), value)
+            for name, value in metrics.items()
+        ]
+        if self.recorder.record(readings):
+            for reading in readings:
+                self.recorder.record([reading])
+
+    def _find_source(self, workload: str) -> str:
+        """Return a workload's source. The last one stays valid for a container that is stopping."""
+        for replica in self._agent.replicas():
+            if f"{replica.deployment}/{replica.workload.name}" == workload:
+                node = self._agent.device.name
+                source = sources.replica_source(replica.slot, replica.workload, node)
+                self._sources[workload] = source
+                break
+        return self._sources.get(workload, "")
+
+    def _handle_answer(self, payload: bytes) -> None:
+        self.sender.handle_answer(payload)
+        self._send_due.set()

@@ -1,0 +1,173 @@
+"""Keeps readings until the hub has stored them: first in a buffer, then in the spool.
+
+The buffer has a write-ahead log in the run folder, a tmpfs. It therefore survives a crash of the
+daemon without wearing the flash. At shutdown it is also written to disk, in case of a reboot.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+
+from msgspec import Struct
+
+from edge import files
+from edge.errors import StoreError
+from edge.units import KIB, MIB, MINUTE
+from node.readings import records, windows
+from node.readings.clock import BootTime, ClockSources, ReadingClock, estimate_boot_time
+from node.readings.spool import CORRECTIONS_FILE, ReadingSpool, SpoolPosition
+from node.readings.windows import SeriesWindow, WindowId
+from node.settings import Settings
+
+SPOOL_INTERVAL = 5 * MINUTE
+"""How long closed windows stay in the buffer. Each write costs about 23 kB on ext4."""
+BUFFER_WINDOWS_MAX = 16_384
+LOG_GROWTH_MAX_BYTES = 256 * KIB
+LOG_MAX_BYTES = 16 * MIB
+SHUTDOWN_FILE = "buffer"
+
+
+class BufferHeader(Struct, frozen=True, kw_only=True):
+    """The first record of the write-ahead log. The others are lists of windows."""
+
+    boot_id: str
+    boot: BootTime
+    now: float
+    cursor: SpoolPosition
+    loss: str
+
+
+class ReadingStore:
+    """The buffer, the spool, and the clock that their times refer to."""
+
+    def __init__(self, settings: Settings, sources: ClockSources, boot_name: str) -> None:
+        """``boot_name`` is random, and is used unless the daemon has already run in this boot."""
+        self.buffer: dict[WindowId, SeriesWindow] = {}
+        self.write_error = ""
+        self._log = settings.readings_log
+        self._shutdown_file = settings.readings_folder / SHUTDOWN_FILE
+        self._log_growth = 0
+        self._is_log_current = False
+        self._spooled_at = -SPOOL_INTERVAL
+        has_log = self._log.exists()
+        header = self._load(has_log=has_log)
+        self.loss = header.loss if header else ""
+        """Why readings were dropped, or ""."""
+        cursor = header.cursor if header else (0, 0)
+        self.spool = ReadingSpool(settings.readings_folder, sources.uptime, cursor)
+        if header and has_log and header.boot_id == sources.boot_id:
+            boot = header.boot
+        else:
+            last_known = header.now if header else self.spool.newest_time()
+            boot = BootTime(name=boot_name, estimate=estimate_boot_time(sources, last_known))
+        self.clock = ReadingClock(sources, boot)
+        self.clock.follow_wall_clock()
+        self.rewrite_log()
+        if self._is_log_current:
+            with suppress(StoreError):
+                files.remove(self._shutdown_file)
+                files.remove_temporary_files(settings.readings_folder)
+
+    def add(self, added: Sequence[SeriesWindow]) -> None:
+        windows.merge_into(self.buffer, added)
+        if not self._is_log_current:
+            return
+        line = records.encode_record(added)
+        self._log_growth += len(line)
+        try:
+            records.append_records(self._log, line, is_durable=False)
+        except OSError:
+            self.rewrite_log()
+        if self._log_growth > LOG_GROWTH_MAX_BYTES:
+            self.rewrite_log()
+
+    def remove(self, removed: Iterable[SeriesWindow]) -> None:
+        """Remove windows from the buffer, except those that have had a reading since."""
+        for window in removed:
+            if self.buffer.get(window.id) is window:
+                del self.buffer[window.id]
+        self.rewrite_log()
+
+    def correct_estimated_times(self, seconds: int) -> None:
+        """Once the time is known, move this boot's readings to their windows of ``seconds``."""
+        boot = self.clock.boot
+        if boot.known is None:
+            return
+        if boot.name not in self.spool.corrections:
+            self.spool.save_correction(boot.name, boot.known - boot.estimate)
+        if estimated := [each for each in self.buffer.values() if each.boot == boot.name]:
+            windows.merge_into(self.buffer, self.with_corrected_times(estimated, seconds))
+            self.remove(estimated)
+
+    def with_corrected_times(
+        self, stored: Iterable[SeriesWindow], seconds: int
+    ) -> list[SeriesWindow]:
+        corrections = self.spool.corrections
+        return [windows.correct_time(e, corrections.get(e.boot), seconds) for e in stored]
+
+    def spool_if_due(self, closed: Sequence[SeriesWindow], *, is_online: bool) -> None:
+        """Move closed windows, given oldest first, to the disk; and enforce the size limits."""
+        uptime = self.clock.sources.uptime()
+        is_old = bool(closed) and abs(self.clock.now() - closed[0].end) >= SPOOL_INTERVAL
+        is_crowded = len(closed) >= BUFFER_WINDOWS_MAX // 2 and not self.write_error
+        if is_crowded or (is_old and uptime >= self._spooled_at + SPOOL_INTERVAL):
+            self._spooled_at = uptime
+            self._spool(closed, is_online=is_online)
+        elif not is_old:
+            self.write_error = ""
+        if len(self.buffer) > BUFFER_WINDOWS_MAX:
+            self.loss = "they could not be written to disk"
+            self.remove(closed[: len(self.buffer) - BUFFER_WINDOWS_MAX * 7 // 8])
+        if self.spool.enforce_limits():
+            self.loss = "the spool holds at most 14 days or 64 MiB"
+            self.rewrite_log()
+        if not self._is_log_current:
+            self.rewrite_log()
+
+    def rewrite_log(self) -> None:
+        self._log_growth = 0
+        self._is_log_current = False
+        with suppress(StoreError):
+            files.write_without_fsync(str(self._log), self._encode_buffer())
+            self._is_log_current = True
+
+    def close(self) -> None:
+        self.rewrite_log()
+        with suppress(StoreError, OSError):  # with a full disk, only a reboot loses the buffer
+            if self.buffer or self.loss or not self.spool.is_empty:
+                files.write(self._shutdown_file, self._encode_buffer())
+                if not self._is_log_current:
+                    self._log.unlink()
+            else:  # after the next boot, this service need not be loaded
+                files.remove(self._shutdown_file.with_name(CORRECTIONS_FILE.name))
+                self._shutdown_file.parent.rmdir()
+
+    def _spool(self, closed: Sequence[SeriesWindow], *, is_online: bool) -> None:
+        kept = [each for each in closed if is_online or windows.aggregation_of(each.key) != "drop"]
+        try:
+            if kept:
+                self.spool.append(kept)
+        except OSError as error:
+            self.write_error = str(error.strerror)
+        else:
+            self.write_error = ""
+            self.remove(closed)
+
+    def _encode_buffer(self) -> bytes:
+        header = BufferHeader(
+            boot_id=self.clock.sources.boot_id,
+            boot=self.clock.boot,
+            now=self.clock.now(),
+            cursor=self.spool.cursor,
+            loss=self.loss,
+        )
+        return records.encode_record(header) + records.encode_record(list(self.buffer.values()))
+
+    def _load(self, *, has_log: bool) -> BufferHeader | None:
+        try:
+            path = self._log if has_log else self._shutdown_file
+            header, *lines = (files.read(path, at_most=LOG_MAX_BYTES) or b"").split(b"\n")
+        except StoreError:
+            return None
+        for line in lines:
+            windows.merge_into(self.buffer, records.decode_record(line, list[SeriesWindow]) or ())
+        return records.decode_record(header, BufferHeader)

@@ -1,0 +1,71 @@
+"""Aggregates the readings of a series in aligned time windows."""
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.telemetry import keys
+from edge.telemetry.series import SeriesKey
+
+WindowId = tuple[SeriesKey, int, int, str]
+
+
+class SeriesWindow(Struct, frozen=True, array_like=True, gc=False):
+    """The readings of one series in one window. The order of the fields is a stored format."""
+
+    key: SeriesKey
+    at: float
+    """The time of the newest reading."""
+    seconds: int
+    low: float
+    last: float
+    high: float
+    count: int = 1
+    boot: str = ""
+    """The name of the boot, if the time is an estimate."""
+
+    @property
+    def start(self) -> int:
+        return int(self.at // self.seconds) * self.seconds
+
+    @property
+    def end(self) -> int:
+        return self.start + self.seconds
+
+    @property
+    def id(self) -> WindowId:
+        return self.key, self.start, self.seconds, self.boot
+
+
+def aggregation_of(key: SeriesKey) -> keys.Aggregation:
+    return keys.aggregation_of(keys.CUSTOM_METRIC_PREFIX + key.name)
+
+
+def merge_into(windows: dict[WindowId, SeriesWindow], added: Iterable[SeriesWindow]) -> None:
+    for window in added:
+        window_id = window.id
+        before = windows.get(window_id)
+        windows[window_id] = window if before is None else _merge(before, window)
+
+
+def correct_time(window: SeriesWindow, correction: float | None, seconds: int) -> SeriesWindow:
+    """Move readings with an estimated time into a window of at least ``seconds``."""
+    if not window.boot:
+        return window
+    seconds = max(seconds, window.seconds)
+    if correction is None:
+        return replace(window, seconds=seconds)
+    return replace(window, seconds=seconds, at=window.at + correction, boot="")
+
+
+def _merge(first: SeriesWindow, second: SeriesWindow) -> SeriesWindow:
+    newer = second if second.at >= first.at else first
+    count = first.count + second.count
+    last = newer.last
+    low = min(first.low, second.low)
+    high = max(first.high, second.high)
+    if aggregation_of(first.key) == "mean":
+        mean = (first.last * first.count + second.last * second.count) / count
+        last = min(high, max(low, mean))  # rounding must not put it beyond the extremes
+    return replace(newer, low=low, last=last, high=high, count=count)

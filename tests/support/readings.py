@@ -1,0 +1,143 @@
+"""A device's real store and forward, with real files, a manual clock and a model of the hub."""
+
+import shutil
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+import msgspec
+
+from edge.mqtt.events import PublishResult
+from edge.telemetry.series import BATCH_MAX_BYTES, SeriesBatch, SeriesKey, StoredBatches
+from node.device.problems import DeviceProblems
+from node.readings.clock import ClockSources
+from node.readings.pipeline import ReadingPipeline
+from node.readings.recorder import Reading
+from node.readings.schedule import SeriesBudget
+from node.readings.store import ReadingStore
+from node.settings import Settings, UplinkType
+from node.telemetry.budget import BandwidthBudget, wire_size
+
+START = 1_798_761_600  # midnight
+TOPIC_ROOT = "edge/v1/shop/nodes/till-7"
+Points = dict[tuple[SeriesKey, int], tuple[float, float, float]]
+
+
+def series_key(number: int = 0, name: str = "temp_c") -> SeriesKey:
+    return SeriesKey("cold/mqtt~north", f"freezer-{number}", name)
+
+
+def merge_point(points: Points, key: SeriesKey, at: int, values: Sequence[float]) -> None:
+    low, _, high = points.get((key, at), values)
+    points[key, at] = (min(low, values[0]), values[1], max(high, values[2]))
+
+
+@dataclass
+class ModelHub:
+    """Implements `SeriesUplink`."""
+
+    is_connected: bool = True
+    accepts_series: bool = True
+    result: PublishResult = PublishResult.ACCEPTED
+    stores: Callable[[SeriesBatch], bool] = lambda _: True
+    on_stored: Callable[[bytes], None] = lambda _: None
+    points: Points = field(default_factory=dict)
+    received: list[SeriesBatch] = field(default_factory=list)
+    unanswered: list[str] = field(default_factory=list)
+    stored_count: int = 0
+    wire_bytes: int = 0
+
+    async def send_series(self, payload: bytes) -> PublishResult:
+        assert len(payload) <= BATCH_MAX_BYTES
+        batch = msgspec.json.decode(payload, type=SeriesBatch)
+        self.received.append(batch)
+        self.wire_bytes += wire_size(f"{TOPIC_ROOT}/telemetry/series", payload)
+        if self.result and self.stores(batch):
+            self.unanswered.append(batch.id)
+            for series in batch.series:
+                self.stored_count += len(series.points)
+                for offset, *values in series.points:
+                    assert (batch.at + offset) % batch.for_s == 0
+                    merge_point(self.points, series.key, batch.at + offset, values)
+        return self.result
+
+    def answer(self, now: float) -> None:
+        if self.unanswered:
+            payload = msgspec.json.encode(StoredBatches(ids=tuple(self.unanswered), now=now))
+            self.wire_bytes += wire_size(f"{TOPIC_ROOT}/stored", payload)
+            self.unanswered.clear()
+            self.on_stored(payload)
+
+
+class SensorDevice:
+    """``expected`` has the points that the hub should end up with, in the normal windows."""
+
+    def __init__(self, folder: Path, uplink: UplinkType = "lan", *, has_ntp: bool = True) -> None:
+        """Without NTP, the wall clock starts at 1970 in each boot."""
+        self.settings = Settings(state=folder / "state", run=folder / "run", uplink=uplink)
+        self.settings.state.mkdir(exist_ok=True)
+        self.settings.run.mkdir(exist_ok=True)
+        self.has_ntp = has_ntp
+        self.now = float(START)
+        self.hub = ModelHub()
+        self.expected: Points = {}
+        self.bandwidth = BandwidthBudget(daily=self.settings.uplink_profile.telemetry_budget)
+        self._booted_at = self.now - 37
+        self._rng = Random(1)
+        self.start_daemon()
+
+    def uptime(self) -> float:
+        return self.now - self._booted_at
+
+    def start_daemon(self) -> None:
+        """Start a daemon; the previous one is killed."""
+        clocks = ClockSources(
+            boot_id=str(self._booted_at),
+            uptime=self.uptime,
+            wall=lambda: self.now if self.has_ntp else self.uptime(),
+            is_synchronised=lambda: self.has_ntp,
+            time_floor=lambda: START - 100_003,
+        )
+        self.store = ReadingStore(self.settings, clocks, self._rng.randbytes(4).hex())
+        budget = SeriesBudget(self.settings.uplink_profile, self.bandwidth, self.uptime())
+        self._problems = DeviceProblems()
+        self.pipeline = ReadingPipeline(self.store, budget, self.hub, self._problems, self._rng)
+        self.record = self.pipeline.recorder.record
+        self.hub.on_stored = self.pipeline.sender.handle_answer
+
+    def restart_daemon(self) -> None:
+        self.store.close()
+        self.start_daemon()
+
+    def cut_power(self) -> None:
+        shutil.rmtree(self.settings.run)
+        self.settings.run.mkdir()
+        self._booted_at = self.now - 11
+        self.start_daemon()
+
+    def reboot(self) -> None:
+        self.store.close()
+        self.cut_power()
+
+    @property
+    def problems(self) -> set[str]:
+        return {each.kind for each in self._problems.current()}
+
+    @property
+    def segments(self) -> list[Path]:
+        return sorted(self.settings.readings_folder.glob("*.segment"))
+
+    async def run(self, seconds: float, series: int = 0, step: int = 10) -> None:
+        """Let time pass, with one reading of each series and one upload in each step."""
+        window = self.pipeline.budget.normal.window
+        for _ in range(int(seconds // step)):
+            values = (self._rng.randrange(-220, -150) / 10 for _ in range(series))
+            if readings := [Reading(series_key(n), value) for n, value in enumerate(values)]:
+                assert self.record(readings) == ""
+            for key, value, _ in readings:
+                merge_point(self.expected, key, int(self.now // window * window), [value] * 3)
+            self.now += step
+            self.pipeline.maintain()
+            await self.pipeline.send()
+            self.hub.answer(self.now)
