@@ -47,6 +47,10 @@ AlertKind = Literal[
     "address-conflict",
     "address-down",
     "voter-lost",
+    "metric-limit",
+    "metric-missing",
+    "metrics-dropped",
+    "metrics-delayed",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 
@@ -68,6 +72,14 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     is_resolving: Annotated[bool, doc("the problem is gone; the alert ends unless it returns")] = (
         False
     )
+    reported_at: Annotated[
+        Timestamp, doc("when the hub raised an alert whose problem was already over; otherwise 0")
+    ] = 0.0
+
+    @property
+    def is_resolution(self) -> bool:
+        """Return whether this ends an alert that receivers know, so that nobody needs to act."""
+        return bool(self.ended_at) and not self.reported_at
 
 
 class Alerts(Struct, frozen=True, kw_only=True):

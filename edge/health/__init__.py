@@ -19,6 +19,7 @@ from edge.health import (
     replicas,
     rollouts,
     secrets,
+    sensors,
     signers,
     sites,
     upgrades,
@@ -65,6 +66,10 @@ _CHECKS = (
     volumes.check_diverged,
     volumes.check_moves,
     replicas.check_drains,
+    sensors.check_limits,
+    sensors.check_silence,
+    sensors.check_storage,
+    sensors.check_intake,
     hubs.check_rejections,
 )
 

@@ -24,6 +24,10 @@ ADVICE_BY_STATE = {
     "cordoned": "edgectl node uncordon {name}, when the device should accept new replicas",
 }
 DEFAULT_ADVICE = "edgectl describe node {name}"
+KIND_BY_FAULT = {
+    legacy_status.RUNTIME_PROBLEM: Kind.RUNTIME_FAILED,
+    "metrics-dropped": Kind.METRICS_DROPPED,
+}
 INTENDED_STATES = frozenset({"cordoned", "drained"})
 DOWN_STATES = frozenset({"dead", "offline"})
 RECONNECTS_MAX = 6
@@ -109,7 +113,7 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
                 is_runtime and row.state == "not ready"
             ):
                 continue  # `disks.check_space` and `check_states` yield these
-            kind = Kind.RUNTIME_FAILED if is_runtime else Kind.DEVICE_DEGRADED
+            kind = KIND_BY_FAULT.get(fault.kind, Kind.DEVICE_DEGRADED)
             yield Problem(
                 Kind.DEVICE_LIMITED if fault.is_limitation else kind,
                 device_subject(row),

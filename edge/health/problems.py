@@ -122,6 +122,11 @@ class Kind(Enum):
     DEVICE_DOWNGRADED = _Names("replicas")
     LOG_FORWARDING_FAILED = _Names("logs", "log-forwarding-failed")
 
+    METRIC_LIMIT = _Names("metrics", "metric-limit")
+    METRIC_MISSING = _Names("metrics", "metric-missing")
+    METRICS_DROPPED = _Names("metrics", "metrics-dropped")
+    METRICS_DELAYED = _Names("hub", "metrics-delayed")
+
     VOLUME_VANISHED = _Names("volumes", "volume-vanished")
     VOLUME_LEFT_BEHIND = _Names("volumes", "data-left-behind")
     VOLUME_DIVERGED = _Names("volumes", "data-left-behind")
@@ -187,6 +192,9 @@ class Problem(Struct, frozen=True, gc=False):
     """The replicas that do not run as they should."""
     can_start_alert: bool = True
     """False if it is expected, or known only from the last report of an unreachable device."""
+    began_at: float = 0.0
+    """For a problem that is found in recorded data: its own start, and its end if it is over."""
+    ended_at: float = 0.0
 
     @property
     def needs_attention(self) -> bool:

@@ -10,10 +10,13 @@ from edge.api.blobs import ImageStore
 from edge.api.deployments import RolloutRow, UnplacedRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.series import SeriesStorage
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Deployment
 from edge.model import Run, Workload
 from edge.placement.left_behind import LeftBehindVolume
+from edge.telemetry.excursions import Excursion
+from edge.telemetry.series import SeriesKey
 from edge.trust import Ledger
 
 
@@ -24,6 +27,31 @@ class Credential(Struct, frozen=True, gc=False):
     name: str
     issued_at: float
     expires_at: float
+
+
+class SeriesExcursion(Struct, frozen=True, kw_only=True):
+    """An excursion of a series, and how much of it the alert receivers know."""
+
+    series: int
+    key: SeriesKey
+    site: str
+    excursion: Excursion
+    notified_until: float = 0.0
+    has_alert: bool = False
+    """Whether it was notified while active, so that the end of that alert reports its end."""
+    is_incomplete: bool = False
+    """Whether a backlog may still change it."""
+
+
+class SilentSensor(Struct, frozen=True):
+    """A series without a recent reading, or a rule's sensor pattern that no series matches."""
+
+    key: SeriesKey
+    site: str
+    last_at: float
+    """The end of its newest window, or 0."""
+    is_overdue: bool
+    """False while its readings may still be on their way."""
 
 
 class WorkloadRows(Struct, frozen=True):
@@ -112,6 +140,14 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     failing_receivers: Mapping[str, str] = {}
     """Receiver name → the error of its last delivery."""
     dashboard_problem: str = ""
+    excursions: Sequence[SeriesExcursion] = ()
+    """The active ones first, then the oldest."""
+    silent_sensors: Sequence[SilentSensor] = ()
+    series_storage: SeriesStorage = SeriesStorage()
+    metrics_losses: Mapping[str, tuple[str, str]] = {}
+    """A part of the hub that has dropped application metrics → summary and advice."""
+    metrics_faults: Mapping[str, tuple[str, str]] = {}
+    """The same for a part that cannot store or export them for now."""
 
     @property
     def trusted_now(self) -> float:

@@ -75,6 +75,8 @@ class SeriesBatch(Struct, frozen=True, kw_only=True, omit_defaults=True):
     approximate: bool = False
     backlog: bool = False
     """Whether the device has more points that the hub has not stored."""
+    until: int = 0
+    """If set, the hub now has all of the device's windows that end by this time."""
     series: tuple[BatchSeries, ...] = ()
 
 

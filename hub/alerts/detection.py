@@ -67,6 +67,8 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
                 advice=first.advice,
                 delay=_delay(first, rows),
                 only_sustains=all(each.sites <= silenced for each in certain),
+                began_at=first.began_at,
+                ended_at=first.ended_at,
             )
         )
     return detected

@@ -6,6 +6,8 @@
   however many devices they affect. Later ones start a new alert.
 - Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
   before then notifies nobody. Subjects that join later are announced together in an update.
+- A problem of `SENSOR_KINDS` joins an alert only before its notification, so none waits for an
+  update, and each is described in the summary.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
@@ -21,8 +23,9 @@ from hub.alerts.models import Alert, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
 """Seconds that a problem must be absent before its alert ends; twice a device's reboot time."""
-IMMEDIATELY_RESOLVED_KINDS = frozenset({"image-missing"})
+IMMEDIATELY_RESOLVED_KINDS = frozenset({"image-missing", "metric-limit"})
 """Problems that cannot flap, so their alerts end without `RESOLVE_DELAY`."""
+SENSOR_KINDS = frozenset({"metric-limit", "metric-missing"})
 ALERT_GROUPING_WINDOW = 600.0
 """Problems of one kind that start within this many seconds are grouped into one alert.
 
@@ -63,6 +66,13 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "job-failed": ("jobs failed in their last run", "edgectl ps"),
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
     "log-forwarding-failed": ("collectors do not receive all log lines", "edgectl ps"),
+    "metric-limit": ("series are beyond a limit", "edgectl metrics"),
+    "metric-missing": ("series have no recent readings", "edgectl metrics"),
+    "metrics-dropped": ("devices or parts of the hub have dropped readings", "edgectl doctor"),
+    "metrics-delayed": (
+        "devices or parts of the hub have readings that are held up",
+        "edgectl doctor",
+    ),
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
     "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
     "image-missing": ("images are missing on the hub", "edgectl get images"),
@@ -127,7 +137,9 @@ def _update(
     """Update an open alert: notify when due, and end it once all its problems have resolved."""
     subjects = tuple(each for each in alert.subjects if (alert.kind, each) not in resolved)
     if not subjects:
-        return structs.replace(alert, ended_at=now, is_resolving=False)
+        is_cancelled = alert.problem_began_at and not alert.problem_ended_at
+        text = f"no longer monitored: {alert.text}" if is_cancelled else alert.text
+        return structs.replace(alert, text=text, ended_at=now, is_resolving=False)
     active = [current[k] for s in subjects if (k := (alert.kind, s)) in current]
     unannounced = tuple(each for each in alert.unannounced if (alert.kind, each) not in resolved)
     updated = structs.replace(
@@ -142,7 +154,21 @@ def _update(
     if len(named) == 1 and not active:
         return updated
     text, advice = summarise_alert(alert.kind, named, active)
-    return structs.replace(updated, text=text, advice=advice)
+    return _with_period(structs.replace(updated, text=text, advice=advice), active)
+
+
+def _with_period(alert: Alert, problems: Sequence[DetectedProblem]) -> Alert:
+    """Give an alert the times of its problems, if they have their own."""
+    starts = [each.began_at for each in problems if each.began_at]
+    if not starts:
+        return alert
+    ends = [each.ended_at for each in problems]
+    return structs.replace(
+        alert,
+        problem_began_at=min(starts),
+        problem_ended_at=max(ends) if all(ends) else 0.0,
+        is_resolving=all(each.ended_at and each.only_sustains for each in problems),
+    )
 
 
 def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
@@ -170,6 +196,8 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
 
 
 def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
+    if kind in SENSOR_KINDS and alert.is_told:
+        return False
     is_near = abs(now - alert.began_at) <= ALERT_GROUPING_WINDOW
     return alert.kind == kind and not alert.ended_at and is_near
 
@@ -187,7 +215,7 @@ def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> 
             unannounced_since=alert.unannounced_since if alert.unannounced else now,
         )
     text, advice = summarise_alert(alert.kind, names, problems)
-    return structs.replace(extended, text=text, advice=advice)
+    return _with_period(structs.replace(extended, text=text, advice=advice), problems)
 
 
 def summarise_alert(
@@ -197,6 +225,9 @@ def summarise_alert(
     if len(subjects) == 1 and len(problems) == 1:
         return problems[0].text, problems[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
+    if kind.startswith("metric") and len(problems) == len(subjects):  # no view has the details
+        details = join_truncated((e.text or e.subject for e in problems), separator="; ")
+        return f"{len(subjects)} {summary}: {details}", problems[0].advice or advice
     if kind == "certificate-ending" and problems:  # `doctor` knows most only from this alert
         advice = problems[0].advice or advice
     return f"{len(subjects)} {summary}: {join_truncated(subjects)}", advice

@@ -26,6 +26,9 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     This applies when a value is between the start and end thresholds, when the device's state is
     unknown, or when its site is under maintenance.
     """
+    began_at: float = 0.0
+    """As in `Problem`."""
+    ended_at: float = 0.0
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -51,6 +54,11 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unannounced_since: float = 0.0
     is_resolving: bool = False
     """Whether none of its problems is detected any more."""
+    problem_began_at: float = 0.0
+    """The problems' own start and end, which the API shows in place of the alert's."""
+    problem_ended_at: float = 0.0
+    reported_at: float = 0.0
+    """Set if the problems were over before the alert was raised."""
 
     @property
     def row(self) -> AlertRow:
@@ -60,8 +68,9 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             kind=self.kind,
             text=self.text + RESOLVING_SUFFIX if self.is_resolving else self.text,
             advice=self.advice,
-            began_at=self.began_at,
-            ended_at=self.ended_at,
+            began_at=self.problem_began_at or self.began_at,
+            ended_at=self.ended_at and (self.problem_ended_at or self.ended_at),
+            reported_at=self.reported_at,
             subjects=self.subjects[:ALERT_SUBJECTS_MAX],
             count=len(self.subjects),
             sites=self.sites[:ALERT_SUBJECTS_MAX],

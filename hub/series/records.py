@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -60,7 +60,8 @@ class CommitResult(Struct, frozen=True):
 class RowCache:
     """Rebuilds the rows only after a commit or a deploy, or when a value goes stale."""
 
-    def __init__(self) -> None:
+    def __init__(self, annotate: Callable[[SeriesRow], SeriesRow] = lambda row: row) -> None:
+        self._annotate = annotate
         self._series: Mapping[SeriesKey, StoredSeries] = {}
         self._stale_after: dict[tuple[str, str], float] = {}
         self._deleted: set[str] = set()
@@ -87,7 +88,9 @@ class RowCache:
             self._deleted = deleted
             self._valid_from = now
             self._valid_until = math.inf
-            self._rows = tuple(self._build_row(series[key], now) for key in sorted(series))
+            self._rows = tuple(
+                self._annotate(self._build_row(series[key], now)) for key in sorted(series)
+            )
         return self._rows
 
     def _build_row(self, series: StoredSeries, now: float) -> SeriesRow:

@@ -33,11 +33,13 @@ from edge.telemetry.series import (
 )
 from edge.units import DAY, HOUR, MINUTE
 from hub.fleet.rate_limits import RateLimiter
-from hub.series import tables
+from hub.series import excursion_tables, tables
 from hub.series.admission import BatchValidator, RecentSites
+from hub.series.alert_rules import RuleLookup, SeriesAlerts
 from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
 from hub.series.clock import ClockGuard
 from hub.series.database import CORRUPT_FILE, MetricsDatabase
+from hub.series.excursion_watch import DeviceUpload
 from hub.series.records import RowCache
 from hub.settings import DEFAULT_METRICS_MAX_SIZE, DEFAULT_METRICS_RETENTION
 from hub.store.state import FleetView, HubState
@@ -70,6 +72,16 @@ class SeriesService:
         self.answers: dict[str, list[str]] = {}
         """Device name → the IDs of the batches to acknowledge."""
         self.answers_due = asyncio.Event()
+        self.losses: dict[str, tuple[str, str]] = {}
+        """An exporter that has dropped points → summary and advice, for the alerts."""
+        self.faults: dict[str, tuple[str, str]] = {}
+        """The same for one that fails, but keeps its points."""
+        self.uploads: dict[str, DeviceUpload] = {}
+        """By device name."""
+        self._excursions = excursion_tables.ExcursionRecorder()
+        self.database.schemas.append(excursion_tables.SCHEMA)
+        self.database.hooks.append(self._excursions.record)
+        self._alerts = SeriesAlerts()
         self._get_state = get_state
         self._clock = clock
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="metrics")
@@ -88,6 +100,12 @@ class SeriesService:
     def rows(self, view: FleetView, now: float) -> Sequence[SeriesRow]:
         """Return all series by source, sensor and metric; the same object until one changes."""
         return self._rows.rows(self.database.series, view, now)
+
+    def set_alerts(self, alerts: SeriesAlerts) -> None:
+        """Set the limits and alert states that `rows` returns."""
+        if alerts != self._alerts:
+            self._alerts = alerts
+            self._rows = RowCache(alerts.annotate)
 
     async def points(
         self, series: int, since: float, until: float, step: int = 0, limit: int = -1
@@ -133,6 +151,10 @@ class SeriesService:
             self._hold(node, "unreadable")
             return "malformed"
         if not batch.series:
+            if batch.until:
+                self.uploads[node] = DeviceUpload(
+                    now, complete_until=min(batch.until, now + MINUTE)
+                )
             if not self._limiter.take(node, self.uptime()):
                 return "too-many"
             self._acknowledge(node, batch)
@@ -202,6 +224,7 @@ class SeriesService:
             oldest=max(min(now, reached) - self.retention - READING_AGE_MAX, 0),
             is_unsettled=is_starting or now < reached - DAY,
         )
+        self._excursions.prepare(RuleLookup(validator.state), batches, now)
         verdicts = [validator.check(node, batch) for node, batch in batches]
         accepted = [each for verdict in verdicts for each in verdict.accepted]
         result = await self._run_in_thread(partial(self.database.store, accepted, now))
@@ -210,6 +233,8 @@ class SeriesService:
         for (node, batch), verdict in zip(batches, verdicts, strict=True):
             cost = result.inserted.pop(node, 0) + BACKLOG_BATCH_COST * batch.backlog
             self._queue.charge(node, cost, self.max_size, self.uptime())
+            until = 0 if verdict.hold else min(batch.until, now + MINUTE)
+            self.uploads[node] = DeviceUpload(now, batch.backlog, until)
             if verdict.hold:
                 self._hold(node, verdict.hold)
             elif self._acknowledge(node, batch):

@@ -97,7 +97,9 @@ ROLLOUT_FIELDS = _fields(
     ),
 )
 ALERT_FIELDS = _fields(
-    "id kind began_at ended_at subjects count sites is_resolving", text=FREE_TEXT, advice=FREE_TEXT
+    "id kind began_at ended_at subjects count sites is_resolving reported_at",
+    text=FREE_TEXT,
+    advice=FREE_TEXT,
 )
 EVENT_FIELDS = _fields(
     """id seq at kind subject happened_at site node peer deployment slot version term

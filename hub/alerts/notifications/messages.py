@@ -55,7 +55,7 @@ def build_email(notification: Notification, fleet: str, receiver: Email) -> Emai
     row = notification.row
     message = EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
-    is_over = notification.began_or_ended == "ended"
+    is_over = row.is_resolution
     subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
     message["Subject"] = to_single_line(subject, EMAIL_SUBJECT_MAX_CHARS)
     message["From"] = receiver.sender
@@ -69,7 +69,7 @@ def build_email(notification: Notification, fleet: str, receiver: Email) -> Emai
         "Summary": row.text if not is_over else f"Resolved: {row.text}",
         "What to do": "" if is_over else row.advice,
         "Since": f"{_utc(row.began_at):%Y-%m-%d %H:%M:%S} UTC",
-        "Until": f"{_utc(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if is_over else "",
+        "Until": f"{_utc(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if row.ended_at else "",
         "Affects": join_truncated(row.subjects, NAMES_PER_NOTIFICATION_MAX),
         "Sites": join_truncated(row.sites, NAMES_PER_NOTIFICATION_MAX),
     }

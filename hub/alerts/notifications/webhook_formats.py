@@ -29,6 +29,8 @@ ALERTMANAGER_PORT = 9093
 ALERTMANAGER_PATH = "/api/v2/alerts"
 ALERTMANAGER_EXPIRY = HOUR
 """Seconds until Alertmanager resolves an alert that is not sent again; outlasts a hub reboot."""
+LATE_ALERT_LIFETIME = 900.0
+"""Seconds for which a finished excursion fires there; longer than the usual ``group_interval``."""
 CRITICAL_KINDS = frozenset(
     {"workload-down", "device-gone", "hub-write-failed", "data-left-behind", "volume-vanished"}
 )
@@ -72,7 +74,7 @@ def build_request(
     parts = urlsplit(webhook.url)
     path = parts.path or "/"
     query = parts.query
-    title = f"{'Resolved' if row.ended_at else 'Alert'} in {fleet}: {row.kind}"
+    title = f"{'Resolved' if row.is_resolution else 'Alert'} in {fleet}: {row.kind}"
     headers = {"User-Agent": f"Tutti/{__version__}"}
     match body_format := detect_format(webhook):
         case "tutti":
@@ -106,7 +108,7 @@ def _merge_headers(layers: Iterable[Mapping[str, str]]) -> dict[str, str]:
 
 def _plain_text(row: AlertRow) -> str:
     summary = to_single_line(row.text, SUMMARY_MAX_CHARS)
-    if row.ended_at or not row.advice:
+    if row.is_resolution or not row.advice:
         return summary
     return f"{summary}\nWhat to do: {to_single_line(row.advice, ADVICE_MAX_CHARS)}"
 
@@ -132,12 +134,12 @@ def _discord_body(title: str, text: str) -> bytes:
 
 
 def _ntfy_headers(title: str, row: AlertRow) -> dict[str, str]:
-    is_urgent = row.kind in CRITICAL_KINDS and not row.ended_at
+    is_urgent = row.kind in CRITICAL_KINDS and not row.is_resolution
     return {
         "Content-Type": "text/plain; charset=utf-8",
         "Title": title,
         "Priority": "high" if is_urgent else "default",
-        "Tags": "white_check_mark" if row.ended_at else "warning",
+        "Tags": "white_check_mark" if row.is_resolution else "warning",
     }
 
 
@@ -152,6 +154,8 @@ def _alertmanager_body(row: AlertRow, fleet: str, now: float) -> bytes:
         "sites": join_truncated(row.sites, messages.NAMES_PER_NOTIFICATION_MAX),
     }
     ends_at = row.ended_at or now + expiry
+    if row.reported_at:  # Alertmanager notifies nobody of an alert that arrives resolved
+        ends_at = now + LATE_ALERT_LIFETIME
     alert = {
         "labels": {"alertname": row.kind, "fleet": fleet, "id": row.id, "severity": severity},
         "annotations": {name: text for name, text in annotations.items() if text},

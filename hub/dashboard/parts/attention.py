@@ -18,6 +18,7 @@ from edge.health import Kind, Problem, Subject
 from edge.health.problems import HUB_ALERTS, deployment_subject
 from edge.health.replicas import FAILURE_KINDS
 from edge.text_utils import join_truncated, pluralise
+from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, WORST_FIRST, Badge
 from hub.dashboard.model.devices import (
     DeviceSummary,
@@ -267,8 +268,11 @@ def site_notices(
     own = [e for e in snapshot.problems if e.subject.node in devices and not e.subject.slot]
     own += (e for e in snapshot.problems if e.kind.check == "address" and e.subject.site == site)
     items = list(_group((each for each in own if each.kind not in STATE_KINDS), snapshot))
-    alerts = (_alert_item(each, snapshot) for each in _other_alerts(snapshot))
-    items += (each for each in alerts if not each.devices.isdisjoint(devices))
+    for alert in _other_alerts(snapshot):
+        item = _alert_item(alert, snapshot)
+        is_own_sensor = alert.kind in SENSOR_KINDS and site in alert.sites
+        if is_own_sensor or not item.devices.isdisjoint(devices):
+            items.append(item)
     return (*_maintenance(snapshot, site), *_sort_by_severity(items))
 
 

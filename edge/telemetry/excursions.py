@@ -1,0 +1,177 @@
+"""Finds excursions: the periods in which a series was beyond a limit. Hub and device share this.
+
+- Without ``for``, any reading beyond the limit starts one. With it, all readings must be beyond
+  the limit for that long, and a window's last value holds until the next point or until stale.
+- Only a reading within the limit ends one. Silence does not.
+- Excursions at most `REPEAT_INTERVAL` apart are one, so a value at the limit causes no flood.
+"""
+
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from typing import Literal
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.model import Workload
+from edge.model.metrics import AlertRule
+from edge.telemetry.series import STALE_WINDOWS_MIN, SeriesKey, SeriesPoint
+from edge.units import MINUTE
+
+REPEAT_INTERVAL = 15 * MINUTE
+
+Side = Literal["above", "below"]
+
+
+class MetricLimit(Struct, frozen=True):
+    """One side of an alert rule."""
+
+    rule: str
+    side: Side
+    value: float
+    duration: float
+    stale_after: float
+
+    @property
+    def name(self) -> str:
+        """Return the limit's identity, which an edit of its numbers does not change."""
+        return f"{self.rule} {self.side}"
+
+    def is_crossed_by(self, value: float) -> bool:
+        return value > self.value if self.side == "above" else value < self.value
+
+    def worst(self, *values: float) -> float:
+        return max(values) if self.side == "above" else min(values)
+
+
+class Excursion(Struct, frozen=True):
+    """A period beyond a limit. Its times are window boundaries."""
+
+    limit: MetricLimit
+    began_at: float
+    last_at: float
+    """The start of the newest window with a reading beyond the limit."""
+    peak: float
+    ended_at: float = 0.0
+    is_repeated: bool = False
+    """Whether the value was within the limit in between."""
+
+    def overlaps(self, since: float, until: float) -> bool:
+        return self.began_at <= until and (not self.ended_at or self.ended_at >= since)
+
+
+class ExcursionTracker(Struct):
+    """Turns the points of one series, oldest first, into the excursions beyond one limit."""
+
+    limit: MetricLimit
+    excursions: list[Excursion] = []
+    """Oldest first. Only the last one can still change."""
+    pending: Excursion | None = None
+    """An excursion that has not yet lasted for the limit's duration."""
+    newest: SeriesPoint | None = None
+
+    @property
+    def active(self) -> Excursion | None:
+        return next((each for each in self.excursions[-1:] if not each.ended_at), None)
+
+    @property
+    def is_idle(self) -> bool:
+        """Return whether a new tracker would treat later points the same."""
+        since = self.newest.at - REPEAT_INTERVAL if self.newest else 0.0
+        is_recent = any(each.ended_at >= since for each in self.excursions[-1:])
+        return not (self.pending or self.active or is_recent)
+
+    def set_limit(self, limit: MetricLimit) -> None:
+        """Apply an edited rule to later points. An active excursion lasts until one ends it."""
+        if limit.value != self.limit.value:
+            self.pending = None
+        self.limit = limit
+
+    def add(self, point: SeriesPoint, *, may_hold: bool = True) -> None:
+        """Add the next point. ``may_hold`` is false if points before it may be missing."""
+        self.advance(point.at, may_hold=may_hold)
+        if self._known_until(may_hold=may_hold) < point.at:
+            self.pending = None
+        self.newest = point
+        if not self.active:
+            self._update_pending(point)
+        if active := self.active:
+            self.excursions[-1] = self._extend(active, point)
+
+    def advance(self, until: float, *, may_hold: bool = True) -> None:
+        """Let time pass without a point. All windows before ``until`` must have been added."""
+        known_until = min(until, self._known_until(may_hold=may_hold))
+        if self.pending and known_until - self.pending.began_at >= self.limit.duration:
+            self.confirm()
+
+    def confirm(self) -> None:
+        """Make the pending excursion active."""
+        new = self.pending
+        if new is None:
+            return
+        self.pending = None
+        if self.excursions and new.began_at - self.excursions[-1].ended_at <= REPEAT_INTERVAL:
+            old = self.excursions.pop()
+            peak = self.limit.worst(old.peak, new.peak)
+            new = replace(new, began_at=old.began_at, peak=peak, is_repeated=True)
+        self.excursions.append(new)
+
+    def _known_until(self, *, may_hold: bool) -> float:
+        if self.newest is None:
+            return 0.0
+        window = self.newest.seconds
+        hold = max(self.limit.stale_after, STALE_WINDOWS_MIN * window)
+        return self.newest.at + window + (hold if may_hold else 0.0)
+
+    def _update_pending(self, point: SeriesPoint) -> None:
+        limit = self.limit
+        peak = limit.worst(point.low, point.high)
+        if not limit.duration and limit.is_crossed_by(peak):
+            self.pending = Excursion(limit, point.at, point.at, peak)
+            self.confirm()
+        elif limit.is_crossed_by(point.low) and limit.is_crossed_by(point.high):
+            pending = self.pending or Excursion(limit, point.at, point.at, peak)
+            self.pending = self._extend(pending, point)
+        elif limit.is_crossed_by(point.last):
+            self.pending = Excursion(limit, point.at + point.seconds, point.at, peak)
+        else:
+            self.pending = None
+
+    def _extend(self, excursion: Excursion, point: SeriesPoint) -> Excursion:
+        limit = self.limit
+        peak = limit.worst(point.low, point.high)
+        if not limit.is_crossed_by(peak):
+            return replace(excursion, ended_at=point.at)
+        return replace(
+            excursion,
+            limit=limit,
+            last_at=point.at,
+            peak=limit.worst(excursion.peak, peak),
+            ended_at=0.0 if limit.is_crossed_by(point.last) else point.at + point.seconds,
+        )
+
+
+def matches_sensor(pattern: str, sensor: str) -> bool:
+    """Match a name against a pattern in which only ``*`` is special."""
+    return fnmatchcase(sensor, pattern.replace("[", "[[]").replace("?", "[?]"))
+
+
+def matching_rules(workload: Workload, key: SeriesKey) -> Iterator[tuple[str, AlertRule]]:
+    """Yield the alert rules that apply to a series, with their names."""
+    for name, rule in workload.alerts.items():
+        patterns = rule.sensors or ("*",)
+        if rule.metric == key.name and any(matches_sensor(e, key.sensor) for e in patterns):
+            yield name, rule
+
+
+def matching_limits(workload: Workload, key: SeriesKey) -> Iterator[MetricLimit]:
+    for name, rule in matching_rules(workload, key):
+        if rule.above is not None:
+            yield MetricLimit(name, "above", rule.above, rule.duration, workload.stale_after)
+        if rule.below is not None:
+            yield MetricLimit(name, "below", rule.below, rule.duration, workload.stale_after)
+
+
+def format_series(key: SeriesKey) -> str:
+    """Name a series in an alert or event: ``cold/mqtt~north freezer-1 temp_c``."""
+    return " ".join(filter(None, key))

@@ -1,0 +1,94 @@
+"""Finds the series that have been silent for a rule's ``missing_for``, or have never existed."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import ReplicaRow
+from edge.health.rows import SilentSensor
+from edge.model import Workload
+from edge.telemetry.excursions import matches_sensor, matching_rules
+from edge.telemetry.series import SeriesKey
+from edge.units import MINUTE
+from hub.series.excursion_watch import DeviceUpload
+from hub.series.records import StoredSeries
+
+DELIVERY_TIME = 2 * MINUTE
+"""Seconds to close, send and commit a window."""
+CATCH_UP_TIME = 15 * MINUTE
+"""Seconds for a device to notice that the hub is back, or to continue its backlog."""
+
+
+class SilenceInput(Struct, frozen=True, kw_only=True):
+    """What the hub expects, and what it has received."""
+
+    replicas: Mapping[str, ReplicaRow]
+    """The sources that should record now."""
+    workloads: Mapping[str, Workload]
+    series: Iterable[StoredSeries]
+    uploads: Mapping[str, DeviceUpload]
+    receiving_since: float
+    now: float
+
+    def is_overdue(self, node: str, due_at: float, send_every: float) -> bool:
+        """Return whether a reading from before ``due_at`` would have reached the hub by now."""
+        upload = self.uploads.get(node, DeviceUpload())
+        if upload.has_backlog:
+            due_at = max(due_at, upload.received_at + CATCH_UP_TIME)
+        if upload.received_at < self.receiving_since:
+            due_at = max(due_at, self.receiving_since + CATCH_UP_TIME)
+        return self.now >= due_at + send_every + DELIVERY_TIME
+
+
+class SilenceDetector:
+    """Remembers since when readings have been expected. A restart of the hub resets that."""
+
+    def __init__(self) -> None:
+        self._started_at: dict[str, float] | None = None
+        self._unmatched_since: dict[SeriesKey, float] = {}
+
+    def find_silent_sensors(self, inputs: SilenceInput) -> list[SilentSensor]:
+        now = inputs.now
+        before = self._started_at
+        self._started_at = {
+            e: 0.0 if before is None else before.get(e, now) for e in inputs.replicas
+        }
+        by_source = defaultdict(list)
+        for series in inputs.series:
+            by_source[series.key.source].append(series)
+        silent = []
+        unmatched_since = {}
+        for source in sorted(inputs.replicas.keys() & inputs.workloads.keys()):
+            row = inputs.replicas[source]
+            workload = inputs.workloads[source]
+            own = by_source[source]
+            send_every = max((each.send_every for each in own), default=0)
+            for key, last_at, missing_for in _expected_series(source, workload, own):
+                since = max(last_at, self._started_at[source])
+                if not last_at:
+                    since = unmatched_since[key] = self._unmatched_since.get(key, now)
+                if now >= last_at + missing_for + send_every + DELIVERY_TIME:
+                    is_overdue = inputs.is_overdue(row.node, since + missing_for, send_every)
+                    silent.append(SilentSensor(key, row.site, last_at, is_overdue))
+        self._unmatched_since = unmatched_since
+        return silent
+
+
+def _expected_series(
+    source: str, workload: Workload, own: Sequence[StoredSeries]
+) -> Iterator[tuple[SeriesKey, float, float]]:
+    """Yield series and unmatched patterns, with their last reading and shortest ``missing_for``."""
+    for series in own:
+        rules = matching_rules(workload, series.key)
+        if periods := [rule.missing_for for _, rule in rules if rule.missing_for]:
+            yield series.key, series.newest.at + series.newest.seconds, min(periods)
+    seen = {each.key for each in own}
+    expecting = (rule for rule in workload.alerts.values() if rule.missing_for)
+    for rule in sorted(expecting, key=lambda each: each.missing_for):
+        sensors = [each.key.sensor for each in own if each.key.name == rule.metric]
+        for pattern in rule.sensors or ("*",):
+            key = SeriesKey(source, pattern, rule.metric)
+            if key not in seen and not any(matches_sensor(pattern, each) for each in sensors):
+                seen.add(key)
+                yield key, 0.0, rule.missing_for

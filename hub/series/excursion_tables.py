@@ -1,0 +1,191 @@
+"""Stores excursions in ``metrics.db``, in the same transaction as the points that cause them."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from sqlite3 import Connection
+
+import msgspec
+from msgspec import Struct
+
+from edge import decoding, names
+from edge.health.rows import SeriesExcursion
+from edge.model import Workload
+from edge.telemetry import sources
+from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, MetricLimit, matching_limits
+from edge.telemetry.series import READING_AGE_MAX, SeriesBatch, SeriesKey
+from hub.series import tables
+from hub.series.alert_rules import RuleLookup
+from hub.series.excursion_watch import DeviceUpload, SeriesWatch, StoredExcursion
+from hub.series.records import SeriesChange, StoredSeries
+
+REPLAY_POINTS_MAX = 100_000
+"""After this many points, other replays wait for the next review, so that commits can proceed."""
+SCHEMA = """
+CREATE TABLE IF NOT EXISTS excursion_watches (
+    series INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, state BLOB
+);
+CREATE TABLE IF NOT EXISTS excursions (
+    series INTEGER REFERENCES series ON DELETE CASCADE, name TEXT, began_at REAL, ended_at REAL,
+    excursion BLOB, notified_until REAL, has_alert INTEGER, PRIMARY KEY (series, name, began_at)
+);
+CREATE INDEX IF NOT EXISTS excursions_by_end ON excursions (ended_at);
+CREATE INDEX IF NOT EXISTS excursions_due ON excursions (series) WHERE notified_until < ended_at;
+"""
+_SAVE_EXCURSION = """
+INSERT INTO excursions VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
+    ended_at = excluded.ended_at, excursion = excluded.excursion
+WHERE excursion != excluded.excursion
+"""
+_CURRENT_EXCURSIONS = """
+SELECT series, excursion, notified_until, has_alert FROM excursions WHERE rowid IN (
+    SELECT rowid FROM excursions WHERE ended_at = 0 OR ended_at > ?
+    UNION ALL SELECT rowid FROM excursions WHERE notified_until < ended_at
+) ORDER BY ended_at, series, name
+"""
+
+
+class ExcursionRecorder(Struct):
+    """The commit hook."""
+
+    workloads: Mapping[str, Workload] = {}
+    """The sources that have alert rules."""
+    backlogs: dict[SeriesKey, set[str]] = {}
+    """Series → the devices that sent its points as part of a backlog."""
+    now: float = 0.0
+
+    def prepare(
+        self, lookup: RuleLookup, batches: Iterable[tuple[str, SeriesBatch]], now: float
+    ) -> None:
+        """Collect on the event loop what `record` needs for these devices' batches."""
+        self.now = now
+        self.backlogs = {}
+        nodes = {}
+        for node, batch in batches:
+            for series in batch.series:
+                nodes[series.of] = node
+                if batch.backlog:
+                    self.backlogs.setdefault(series.key, set()).add(node)
+        valid = {source: node for source, node in nodes.items() if sources.is_source(source)}
+        self.workloads = lookup.by_source(valid)
+
+    def record(self, connection: Connection, changes: Sequence[SeriesChange]) -> None:
+        watched = {e.series.id: e for e in changes if e.series.key.source in self.workloads}
+        query = "SELECT * FROM excursion_watches WHERE series IN (SELECT value FROM json_each(?))"
+        states = dict(connection.execute(query, [str(list(watched))]))
+        for number, change in watched.items():
+            key = change.series.key
+            if limits := list(matching_limits(self.workloads[key.source], key)):
+                state = states.get(number, b"{}")
+                watch = _decode_watch(state)
+                watch.open_gaps(change, self.backlogs.get(key, ()), self.now)
+                watch.add_points(change, limits, self.now)
+                _save_watch(connection, number, watch, state)
+
+
+class ExcursionReview(Struct, kw_only=True):
+    """The periodic work that needs no new points: holds, replays, and rules that have ended."""
+
+    workloads: Mapping[str, Workload]
+    running: Collection[str]
+    """The sources that have a replica."""
+    uploads: Mapping[str, DeviceUpload]
+    receiving_since: float
+    now: float
+    _replayed: int = 0
+
+    def run(self, connection: Connection, known: Iterable[StoredSeries]) -> list[SeriesExcursion]:
+        """Return the excursions that are active, recent or not yet notified."""
+        by_id = {each.id: each for each in known}
+        watches = {}
+        for number, state in connection.execute("SELECT * FROM excursion_watches").fetchall():
+            if number in by_id:
+                watch = watches[number] = _decode_watch(state)
+                self._review(connection, by_id[number], watch)
+                _save_watch(connection, number, watch, state)
+        expire = (
+            "DELETE FROM excursions WHERE ended_at BETWEEN 1 AND ? AND notified_until >= ended_at"
+        )
+        connection.execute(expire, [self.now - 2 * READING_AGE_MAX])
+        rows = []
+        current = connection.execute(_CURRENT_EXCURSIONS, [self.now - REPEAT_INTERVAL])
+        for number, encoded, notified_until, has_alert in current:
+            series = by_id.get(number)
+            if series and (excursion := decoding.try_decode(encoded, Excursion)):
+                row = SeriesExcursion(
+                    series=number,
+                    key=series.key,
+                    site=names.site_and_number(series.key.source)[0] or series.site,
+                    excursion=excursion,
+                    notified_until=notified_until,
+                    has_alert=bool(has_alert),
+                    is_incomplete=number in watches and watches[number].may_change(excursion),
+                )
+                rows.append(row)
+        return rows
+
+    def _review(self, connection: Connection, series: StoredSeries, watch: SeriesWatch) -> None:
+        workload = self.workloads.get(series.key.source)
+        limits = {e.name: e for e in matching_limits(workload, series.key)} if workload else {}
+        watch.close_gaps(self.uploads, self.now, self.receiving_since)
+        if watch.changed and not watch.is_waiting and self._replayed < REPLAY_POINTS_MAX:
+            for limit in limits.values():
+                self._replay(connection, series, watch, limit)
+            watch.changed = None
+        for name, tracker in tuple(watch.trackers.items()):
+            if name in limits and series.key.source in self.running:
+                tracker.set_limit(limits[name])
+            else:
+                del watch.trackers[name]
+                cancel = "DELETE FROM excursions WHERE series = ? AND name = ? AND ended_at = 0"
+                connection.execute(cancel, (series.id, name))
+        watch.advance(series, self.uploads.get(series.node, DeviceUpload()))
+
+    def _replay(
+        self, connection: Connection, series: StoredSeries, watch: SeriesWatch, limit: MetricLimit
+    ) -> None:
+        delete = "DELETE FROM excursions WHERE series = ? AND name = ? RETURNING *"
+        stored = [
+            StoredExcursion(excursion, until, bool(has_alert))
+            for *_, encoded, until, has_alert in connection.execute(delete, (series.id, limit.name))
+            if (excursion := decoding.try_decode(encoded, Excursion))
+        ]
+        stored.sort(key=lambda each: each.excursion.began_at)
+        since = watch.replay_start(limit, series.newest.seconds, stored)
+        points = tables.read_points(connection, series.id, since, series.newest.at + 1)
+        self._replayed += len(points)
+        _save_excursions(connection, series.id, watch.replay(limit, points, stored))
+
+
+def mark_notified(connection: Connection, rows: Iterable[SeriesExcursion]) -> None:
+    connection.executemany(
+        "UPDATE excursions SET notified_until = ?, has_alert = ?"
+        " WHERE series = ? AND name = ? AND began_at = ?",
+        [
+            (e.notified_until, e.has_alert, e.series, e.excursion.limit.name, e.excursion.began_at)
+            for e in rows
+        ],
+    )
+
+
+def _decode_watch(state: bytes) -> SeriesWatch:
+    return decoding.try_decode(state, SeriesWatch) or SeriesWatch()
+
+
+def _save_watch(connection: Connection, series: int, watch: SeriesWatch, before: bytes) -> None:
+    if msgspec.json.encode(watch) == before:
+        return
+    for tracker in watch.trackers.values():
+        _save_excursions(connection, series, map(StoredExcursion, tracker.excursions))
+    watch.compact()
+    if watch == SeriesWatch():
+        connection.execute("DELETE FROM excursion_watches WHERE series = ?", [series])
+    else:
+        state = msgspec.json.encode(watch)
+        connection.execute("REPLACE INTO excursion_watches VALUES (?, ?)", (series, state))
+
+
+def _save_excursions(connection: Connection, series: int, rows: Iterable[StoredExcursion]) -> None:
+    """Add or update excursions. An existing one keeps its record of notifications."""
+    for row in rows:
+        new = row.excursion
+        values = (series, new.limit.name, new.began_at, new.ended_at, msgspec.json.encode(new))
+        connection.execute(_SAVE_EXCURSION, (*values, row.notified_until, row.has_alert))

@@ -1,0 +1,203 @@
+"""Follows the excursions of one series whose points may arrive out of order.
+
+Points that arrive in order are evaluated at once, without reading the history. Others only mark a
+range, which is replayed from the history when the devices have delivered their backlogs.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker, MetricLimit
+from edge.telemetry.series import STALE_WINDOWS_MIN, SeriesPoint
+from edge.units import HOUR, MINUTE
+from hub.series.records import SeriesChange, StoredSeries
+
+BACKLOG_TIMEOUT = HOUR
+"""Seconds to wait for a device that falls silent in the middle of its backlog."""
+FORMER_OWNER_TIMEOUT = 5 * MINUTE
+"""Seconds to wait for the device that recorded a series before a failover; it may be dead."""
+BACKLOG_PAUSE_MAX = 2 * MINUTE
+"""A longer pause in a backlog may be another outage."""
+
+
+class DeviceUpload(Struct, frozen=True):
+    """The last batch of a device."""
+
+    received_at: float = 0.0
+    has_backlog: bool = False
+    complete_until: float = 0.0
+    """The batch's ``until``: the hub has all windows that end by then."""
+
+
+class HistoryGap(Struct):
+    """A period for which a device may still have points. No value holds across it."""
+
+    since: float
+    until: float
+    seen_at: float
+    timeout: float
+    """How long a replay waits for the device; 0 after that has passed."""
+
+
+class StoredExcursion(Struct, frozen=True):
+    """An excursion, and what was notified of it, as in `SeriesExcursion`."""
+
+    excursion: Excursion
+    notified_until: float = 0.0
+    has_alert: bool = False
+
+
+class SeriesWatch(Struct, omit_defaults=True):
+    """The state of one series. It is empty, and not stored, while nothing happens."""
+
+    trackers: dict[str, ExcursionTracker] = {}
+    """By the name of their limit."""
+    gaps: dict[str, HistoryGap] = {}
+    """By device name."""
+    changed: tuple[float, float] | None = None
+    """The range to replay."""
+
+    @property
+    def is_waiting(self) -> bool:
+        return any(gap.timeout for gap in self.gaps.values())
+
+    def may_change(self, excursion: Excursion) -> bool:
+        """Return whether a backlog or a replay may still change an excursion's past."""
+        ends = [gap.until for gap in self.gaps.values() if gap.timeout]
+        if ends:
+            return excursion.began_at <= max(ends) + REPEAT_INTERVAL
+        return self.changed is not None
+
+    def open_gaps(self, change: SeriesChange, backlogs: Collection[str], now: float) -> None:
+        """Note that the former owner, and the devices in ``backlogs``, may have more points."""
+        previous = change.previous
+        since = min(change.points[0].at, previous.newest.at) if previous else 0.0
+        if previous and previous.node != change.series.node:
+            gap = HistoryGap(since, change.series.newest.at, now, FORMER_OWNER_TIMEOUT)
+            self.gaps.setdefault(previous.node, gap)
+        for node in backlogs:
+            gap = self.gaps.setdefault(node, HistoryGap(since, now, now, BACKLOG_TIMEOUT))
+            if now - gap.seen_at > BACKLOG_PAUSE_MAX and node == change.series.node:
+                gap.until = now
+            gap.seen_at = now
+            gap.timeout = BACKLOG_TIMEOUT
+
+    def close_gaps(self, uploads: Mapping[str, DeviceUpload], now: float, since: float) -> None:
+        """Stop waiting for finished and silent devices. The hub has been receiving ``since``."""
+        for node, gap in tuple(self.gaps.items()):
+            upload = uploads.get(node, DeviceUpload())
+            seen_at = max(gap.seen_at, upload.received_at, since)
+            is_newer = upload.received_at >= gap.seen_at or upload.complete_until >= gap.until
+            if upload.complete_until and is_newer:
+                del self.gaps[node]
+                if not gap.timeout:
+                    self._mark_changed(gap.since, gap.until)
+            elif now - seen_at >= gap.timeout:
+                gap.timeout = 0.0
+
+    def add_points(self, change: SeriesChange, limits: Sequence[MetricLimit], now: float) -> None:
+        points = change.points
+        extremes = (min(each.low for each in points), max(each.high for each in points))
+        for limit in limits:
+            if any(map(limit.is_crossed_by, extremes)):
+                self.trackers.setdefault(limit.name, ExcursionTracker(limit))
+        if not self.trackers and not self.changed:
+            return
+        newest_at = change.previous.newest.at if change.previous else points[0].at - 1
+        if self.is_waiting or points[0].at <= newest_at:
+            self._mark_changed(min(points[0].at, newest_at), points[-1].at)
+        points = [each for each in points if each.at > newest_at]
+        if self.is_waiting:  # an old point would start an alert for what may be long over
+            points = [e for e in points if now - e.at <= 2 * e.seconds + change.series.send_every]
+        for limit in limits:
+            if tracker := self.trackers.get(limit.name):
+                tracker.set_limit(limit)
+                self._feed(tracker, points)
+
+    def advance(self, series: StoredSeries, upload: DeviceUpload) -> None:
+        """Hold the last value for as long as its device vouches that no other has followed."""
+        for tracker in self.trackers.values():
+            if tracker.newest == series.newest:
+                until = upload.complete_until
+                tracker.advance(until, may_hold=self._may_hold(tracker, until))
+
+    def replay(
+        self, limit: MetricLimit, points: Iterable[SeriesPoint], stored: Sequence[StoredExcursion]
+    ) -> list[StoredExcursion]:
+        """Return what replaces ``stored``, given all points from `replay_start` on.
+
+        Excursions away from the changed range stay as they are: they had the rules of their time.
+        """
+        tracker = self.trackers[limit.name] = ExcursionTracker(limit)
+        self._feed(tracker, points, {e.excursion.began_at for e in stored if e.notified_until})
+        changed_since, until = self.changed or (0.0, 0.0)
+        since = changed_since
+        until += _reach(limit, tracker.newest.seconds if tracker.newest else 0)
+        for old in (each.excursion for each in stored):
+            if old.overlaps(since, until):
+                since = min(since, old.began_at)
+                until = max(until, old.ended_at or old.last_at)
+        fresh = [each for each in tracker.excursions if each.overlaps(since, until)]
+        if fresh:
+            since = min(since, fresh[0].began_at)
+            until = max(until, fresh[-1].ended_at or fresh[-1].last_at)
+        result = [each for each in stored if not each.excursion.overlaps(since, until)]
+        result += (_keep_notifications(each, stored, changed_since) for each in fresh)
+        result.sort(key=lambda each: each.excursion.began_at)
+        tracker.excursions = [each.excursion for each in result[-1:]]
+        return result
+
+    def replay_start(
+        self, limit: MetricLimit, window: int, stored: Iterable[StoredExcursion]
+    ) -> float:
+        """Return a time before any excursion that the changed range can affect."""
+        changed_since = self.changed[0] if self.changed else 0.0
+        since = changed_since - _reach(limit, window) - REPEAT_INTERVAL
+        earlier = (e.excursion for e in stored if e.excursion.overlaps(since, since))
+        return min((min(e.began_at, since) for e in earlier), default=since) - max(window, HOUR)
+
+    def compact(self) -> None:
+        """Drop what later points cannot change."""
+        self.trackers = {name: each for name, each in self.trackers.items() if not each.is_idle}
+        for tracker in self.trackers.values():
+            del tracker.excursions[:-1]
+
+    def _feed(
+        self,
+        tracker: ExcursionTracker,
+        points: Iterable[SeriesPoint],
+        notified: Collection[float] = (),
+    ) -> None:
+        for point in points:
+            tracker.add(point, may_hold=self._may_hold(tracker, point.at))
+            if tracker.pending and tracker.pending.began_at in notified:  # `for` may be longer now
+                tracker.confirm()
+
+    def _may_hold(self, tracker: ExcursionTracker, until: float) -> bool:
+        if tracker.newest is None or not self.gaps:
+            return True
+        since = tracker.newest.at + tracker.newest.seconds
+        return not any(gap.since < until and since < gap.until for gap in self.gaps.values())
+
+    def _mark_changed(self, since: float, until: float) -> None:
+        before = self.changed or (since, until)
+        self.changed = (min(since, before[0]), max(until, before[1]))
+
+
+def _reach(limit: MetricLimit, window: int) -> float:
+    """Return over how many seconds one point can decide whether there is an excursion."""
+    hold = max(limit.stale_after, STALE_WINDOWS_MIN * window) if limit.duration else 0.0
+    return window + limit.duration + hold
+
+
+def _keep_notifications(
+    new: Excursion, stored: Iterable[StoredExcursion], changed_since: float
+) -> StoredExcursion:
+    """Carry notifications over, but not to an excursion that silence had hidden in another."""
+    result = StoredExcursion(new)
+    for old in stored:
+        known_until = max(old.notified_until, min(old.excursion.last_at, changed_since))
+        if old.notified_until and new.overlaps(old.excursion.began_at, known_until):
+            result = StoredExcursion(new, old.notified_until, old.has_alert or result.has_alert)
+    return result
