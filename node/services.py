@@ -19,6 +19,7 @@ from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import zstd_support
 from node.failover.service import FailoverService
+from node.functions.subscriptions import SubscriptionFactory
 from node.host_checks import HostChecks
 from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
 from node.lazy_service import LazyService, OptionalService, WakeReason
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
+    from node.readings.collect import ReadingCollector
     from node.readings.service import ReadingsService
     from node.reboot.coordinator import Coordinator
     from node.remote.call import RemoteCall
@@ -128,6 +130,11 @@ class ServiceRegistry:
         )
         self.readings = LazyService(
             self._create_readings, has_stored_state=self._has_readings, wakes_on=("timer",)
+        )
+        self.collector = LazyService(
+            self._create_collector,
+            is_needed=lambda: any(each.workload.collect for each in agent.replicas()),
+            wakes_on=("status", "timer"),
         )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.calls = LazyService(self._create_call_dispatcher)
@@ -308,6 +315,13 @@ class ServiceRegistry:
         daemon = self._daemon
         bandwidth = daemon.telemetry.bandwidth
         return ReadingsService(daemon.agent, daemon.settings, daemon.hub, bandwidth, daemon.clock)
+
+    def _create_collector(self) -> "ReadingCollector":
+        from node.readings.collect import ReadingCollector
+
+        daemon = self._daemon
+        factory = SubscriptionFactory(daemon.agent, daemon.reconciler.core.runs, daemon.network)
+        return ReadingCollector(factory, self.readings.load().recorder.record, daemon.clock)
 
     def _create_sharing(self) -> "SharingService":
         from node.images.sharing.service import SharingService

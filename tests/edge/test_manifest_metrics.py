@@ -1,0 +1,136 @@
+"""The manifest keys of application metrics."""
+
+import tomllib
+
+import jsonschema
+import pytest
+
+from edge import manifest, revision_diff, secret_values
+from edge.ctl.apply import export
+from edge.documents import schemas
+from edge.errors import ManifestError
+from edge.manifest import json_schema
+from edge.model.metrics import AlertRule, Collect
+from edge.services import egress
+from tests.support import builders as a
+from tests.support import compose_files
+
+HEAD = 'name = "cold"\n[workload.mqtt]\nimage = "h:1/mqtt:1"\nserves = [1883]\n'
+COLLECT = '[[workload.mqtt.collect]]\ntopic = "mqtt://mqtt/z/+"\nvalues = { temp_c = "t" }\n'
+RULE = COLLECT + '[workload.mqtt.alerts.warm]\nmetric = "temp_c"\n'
+FULL = f"""stale_after = "1h"
+{RULE}sensors = ["freezer-*"]
+above = 0
+below = -25.5
+for = "10m"
+missing_for = "2h"
+"""
+COMPOSE = """
+services:
+  mqtt:
+    image: a.b/mqtt
+    expose: [1883]
+    x-edge:
+      stale_after: 1h
+      collect:
+        - { topic: "mqtt://mqtt/z/+", values: { temp_c: t } }
+      alerts:
+        warm:
+          metric: temp_c
+          sensors: [freezer-*]
+          above: 0
+          below: -25.5
+          for: 10m
+          missing_for: 2h
+"""
+
+
+def revision(text):
+    written = manifest.parse(HEAD + text)
+    workloads = manifest.resolve(written, dict.fromkeys(manifest.images(written), a.image()))
+    return a.deployment("cold", 1, workloads=workloads)
+
+
+def test_manifest_export_and_compose_agree():
+    exported = manifest.parse(export.export_manifest(revision(FULL)).text)
+    converted = compose_files.parse(compose_files.converted(COMPOSE))
+    for written in (manifest.parse(HEAD + FULL), exported, converted):
+        workload = written.workloads[0].template
+        assert workload.collect == (Collect("mqtt://mqtt/z/+", {"temp_c": "t"}),)
+        assert workload.alerts == {"warm": AlertRule("temp_c", ("freezer-*",), 0, -25.5, 600, 7200)}
+        assert workload.stale_after == 3600
+
+
+def test_json_schema_requires_a_condition():
+    validator = jsonschema.Draft7Validator(json_schema.manifest_schema())
+    assert validator.is_valid(tomllib.loads(HEAD + FULL))
+    assert not validator.is_valid(tomllib.loads(HEAD + RULE))
+
+
+def test_diff_uses_the_keys_of_the_manifest():
+    edited = FULL.replace("10m", "5m").replace('"t"', '"tC"').replace("above = 0", "")
+    (section,) = revision_diff.diff_revisions(revision(FULL), revision(edited))
+    assert [(each.path, each.before, each.after) for each in section.fields] == [
+        ("alerts.warm.above", "0", ""),
+        ("alerts.warm.for", '"10m"', '"5m"'),
+        ("collect[0].values.temp_c", '"t"', '"tC"'),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [
+        (COLLECT, "collect"),
+        ('stale_after = "1h"', "stale_after"),
+        ('alerts.warm = { metric = "any", above = 1 }', "alerts"),
+    ],
+)
+def test_only_the_new_keys_need_upgraded_devices(text, key):
+    assert schemas.required_schema(revision(f"telemetry = true\n{text}")) == (12, key)
+    assert schemas.required_schema(revision("telemetry = true"))[0] < 12
+
+
+@pytest.mark.parametrize(
+    ("text", "path"),
+    [
+        (RULE, "alerts.warm"),
+        (RULE + "above = 1\nbelow = 1", "alerts.warm.below"),
+        (RULE + "above = nan", "alerts.warm.above"),
+        (RULE + 'above = "8"', "alerts.warm.above"),
+        (RULE + 'for = "1m"\nmissing_for = "1h"', "alerts.warm.for"),
+        (RULE + "missing_for = 0", "alerts.warm.missing_for"),
+        (RULE + "above = 1\nsensors = []", "alerts.warm.sensors"),
+        (RULE.replace('"temp_c"', '"temp"') + "above = 1", "alerts.warm.metric"),
+        (RULE.replace(".warm", ""), "alerts.metric"),
+        ('alerts.warm = { metric = "t", above = 1 }', "alerts"),
+        ('stale_after = "1h"', "stale_after"),
+        (COLLECT * 2, "collect[1]"),
+        (COLLECT.replace("[[", "[").replace("]]", "]"), "collect"),
+        (COLLECT.replace("//mqtt", "//other"), "collect[0].topic"),
+        (COLLECT.replace("/z/", "/@{site}/"), "collect[0].topic"),
+        (COLLECT.replace("/z/", "/$share/g/"), "collect[0].topic"),
+        (COLLECT.replace("+", "x" * 64), "collect[0].topic"),
+        (COLLECT.replace('temp_c = "t"', ""), "collect[0].values"),
+        (COLLECT.replace("temp_c", "t_max"), "collect[0].values.t_max"),
+        (COLLECT.replace('"t"', '"$.t"'), "collect[0].values.temp_c"),
+        (COLLECT + 'username = "u"\npassword_secret = "pw"', "collect[0].password_secret"),
+        (COLLECT + 'ca_file = "/ca.pem"', "collect[0].ca_file"),
+    ],
+)
+def test_invalid_setting_is_refused_at_its_key(text, path):
+    with pytest.raises(ManifestError) as error:
+        revision(text)
+    assert error.value.path == f"workload.mqtt.{path}"
+
+
+def test_password_can_differ_by_site():
+    login = 'username = "u"\npassword_secret = "pw"\n[secret]\npw = { per = "site" }'
+    (workload,) = revision(f'secrets.pw = "/run/secrets/pw"\n{COLLECT}{login}').workloads
+    resolved = secret_values.resolve_secrets(workload, "north", "n1")
+    assert [resolved.collect[0].password_secret] == list(resolved.secrets) != ["pw"]
+
+
+def test_broker_on_the_device_itself_needs_host_access():
+    local = revision(COLLECT.replace("//mqtt", "//127.0.0.1"))
+    assert list(egress.denied_destinations(local, has_host_access=False))
+    assert not list(egress.denied_destinations(local, has_host_access=True))

@@ -1,0 +1,123 @@
+"""The subscription of ``collect``, with a real Mosquitto and misbehaving sensors."""
+
+import asyncio
+import socket
+import time
+from collections import defaultdict
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from edge.model.metrics import Collect
+from edge.runs.mqtt_trigger import parse_trigger_url
+from edge.services.egress import EgressPolicy
+from edge.units import MIB
+from node.functions.broker_access import BrokerAccess
+from node.functions.broker_lookup import BrokerAddress
+from node.functions.mqtt_trigger import MqttTrigger
+from node.readings import collect_sink
+from tests.integration.test_runs_messages import is_listening, mosquitto
+from tests.support import mqtt_packets, site_broker
+from tests.support.broker_site import HOST, eventually, free_port
+from tests.support.mqtt_packets import publish
+
+pytestmark = pytest.mark.long
+ROUNDS = 15
+FLOODS = {
+    "one-topic": lambda: [publish("z/loud", b'{"t":1}') * 1000] * 20,
+    "many-topics": lambda: [b"".join(publish(f"z/{n}", b"{}") for n in range(10_000))],
+    "large": lambda: [publish("z/loud", b"[" + b"1," * 30_000 + b"1]")] * 100,
+    "huge": lambda: [publish("z/loud", bytes(8 * MIB))],
+}
+
+
+@asynccontextmanager
+async def collecting(port, url="mqtt://broker/z/+", **access):
+    """Yield the values by sensor, and the trigger's reports."""
+    values = defaultdict(list)
+    reports = []
+
+    def record(readings):
+        values[readings[0].key.sensor].append(readings[0].value)
+        return ""
+
+    source = parse_trigger_url(url)
+    trigger = MqttTrigger(
+        client_id="collector",
+        sink=collect_sink.ReadingSink("a/b.1", Collect(url, {"t": "t"}), record, time.monotonic),
+        access=BrokerAccess(source=source, has_clock=lambda: True, floor=time.time, **access),
+        locate_broker=lambda: BrokerAddress(HOST, port),
+        route=EgressPolicy(has_host_access=True).permitted_endpoint,
+        on_problem=reports.append,
+    )
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(trigger.run())
+        await eventually(lambda: bool(reports))
+        yield values, reports
+        task.cancel()
+
+
+def send(port, *packets):
+    """Return when the broker has handled the packets."""
+    with socket.create_connection((HOST, port), timeout=60) as sensor:
+        for packet in (mqtt_packets.CONNECT, *packets, mqtt_packets.PING_REQUEST):
+            sensor.sendall(packet)
+        with sensor.makefile("rb") as answers:
+            assert answers.read(6).endswith(mqtt_packets.PING_RESPONSE)
+
+
+def resident_bytes():
+    return int(Path("/proc/self/statm").read_text().split()[1]) * 4096
+
+
+@pytest.mark.parametrize("scheme", ["mqtt", "mqtts"])
+@pytest.mark.parametrize("kind", FLOODS)
+async def test_flood_costs_other_sensors_nothing(tmp_path, kind, scheme):
+    flood = FLOODS[kind]()
+    tls_port = free_port()
+    secure = site_broker.write_credentials(tmp_path, str(tmp_path))
+    access = {
+        "username": site_broker.USER,
+        "read_password": site_broker.PASSWORD.encode,
+        "ca_pem": (tmp_path / "ca.pem").read_text(),
+    }
+    with mosquitto(tmp_path, f"allow_anonymous true\nlistener {tls_port} {HOST}\n{secure}") as port:
+        await eventually(lambda: is_listening(tls_port))
+        url = f"{scheme}://broker/z/+"
+        used_port = tls_port if scheme == "mqtts" else port
+        async with collecting(used_port, url, **access) as (values, reports):
+            send(port, publish("z/fridge", b'{"t":0}'))
+            await eventually(lambda: bool(values))
+            before = resident_bytes()
+            for number in range(1, ROUNDS):
+                reading = publish("z/fridge", b'{"t":%d}' % number)
+                await asyncio.to_thread(send, port, *flood, reading)
+            await eventually(lambda: ROUNDS - 1 in values["fridge"])
+            assert values["fridge"] == list(range(ROUNDS))
+            assert resident_bytes() - before < 8 * MIB
+            assert reports == [""]
+
+
+async def test_burst_ends_with_its_last_value_and_nothing_old_is_replayed(tmp_path):
+    with mosquitto(tmp_path, "allow_anonymous true") as port:
+        await eventually(lambda: is_listening(port))
+        async with collecting(port):
+            pass
+        send(port, publish("z/old", b'{"t":1}', retain=True))
+        async with collecting(port) as (values, _):
+            others = [publish(f"z/{number}", b'{"t":1}') for number in range(400)]
+            send(port, *others, *(publish("z/door", b'{"t":%d}' % n) for n in range(100)))
+            await eventually(lambda: values["door"][-1:] == [99])
+            assert values.keys() == {"door", *map(str, range(400))}
+
+
+async def test_subscription_returns_after_a_broker_restart(tmp_path):
+    port = free_port()
+    async with collecting(port) as (values, reports):
+        for sensor in ("first", "second"):
+            with mosquitto(tmp_path, "allow_anonymous true", port):
+                await eventually(lambda: not reports[-1])
+                send(port, publish(f"z/{sensor}", b'{"t":1}'))
+                await eventually(lambda sensor=sensor: sensor in values)
+            await eventually(lambda: bool(reports[-1]))

@@ -1,0 +1,111 @@
+"""From the messages of common sensors to readings."""
+
+import pytest
+
+from edge.model.metrics import Collect
+from edge.mqtt.events import MqttMessage
+from node.readings import collect_payloads, collect_sink
+from node.readings.collect_sink import ReadingSink
+
+TASMOTA = b"""{"Time":"2027-01-01T10:00:00","DS18B20-1":{"Id":"0A","Temperature":-18.5},
+"PMS5003":{"PM2.5":7},"ENERGY":{"Power":[10,20]},"TempUnit":"C"}"""
+SHELLY_EVENT = b'{"method":"NotifyStatus","params":{"temperature:0":{"id":0,"tC":4.5}}}'
+LAMP = b'{"state":"ON","brightness":200}'
+STALE_AFTER = 900
+
+
+class Subscriber:
+    def __init__(self, topic="z/+", path="temperature", refusal=""):
+        self.now = 0.0
+        self.readings = []
+        entry = Collect(f"mqtt://mqtt/{topic}", {"value": path})
+        self.sink = ReadingSink(
+            "cold/mqtt~north",
+            entry,
+            lambda readings: self.readings.extend(readings) or refusal,
+            lambda: self.now,
+        )
+
+    async def receive(self, topic, payload):
+        await self.sink.put(MqttMessage(topic=topic, payload=payload, retain=False))
+
+    def problems(self, after=0):
+        self.now += after
+        return self.sink.current_problems(STALE_AFTER)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "topic", "sensor"),
+    [
+        ("zigbee2mqtt/+", "zigbee2mqtt/Kühlraum 1", "Kühlraum 1"),
+        ("zigbee2mqtt/#", "zigbee2mqtt/kitchen/fridge", "kitchen/fridge"),
+        ("tele/+/SENSOR", "tele/tasmota_0A/SENSOR", "tasmota_0A"),
+        ("shellies/+/ext_temperature/+", "shellies/uni/ext_temperature/0", "uni/0"),
+        ("+/status/temperature:0", "ht/status/temperature:0", "ht"),
+        ("cellar/t", "cellar/t", "cellar/t"),
+    ],
+)
+async def test_wildcards_name_the_sensor(pattern, topic, sensor):
+    subscriber = Subscriber(pattern, ".")
+    await subscriber.receive(topic, b"1")
+    assert [each.key.sensor for each in subscriber.readings] == [sensor]
+
+
+@pytest.mark.parametrize(
+    ("payload", "path", "value"),
+    [
+        (TASMOTA, "DS18B20-1.Temperature", -18.5),
+        (TASMOTA, "PMS5003.PM2.5", 7),
+        (TASMOTA, "ENERGY.Power.1", 20),
+        (SHELLY_EVENT, "params.temperature:0.tC", 4.5),
+        (LAMP, "state", 1),
+        (b'{"contact":false}', "contact", 0),
+        (b'{"t":"21.5"}', "t", 21.5),
+        (b"+04.50\r\n", ".", 4.5),
+        (b"true", ".", 1),
+        (b"close", ".", 0),
+        (b'{"id":100,"tC":null,"errors":["read"]}', "tC", None),
+        (b'{"t":2', "t", None),
+        *((text, ".", None) for text in (b"nan", b"1e999", b"21,5", b"1_2", b"\xff", b"9" * 30)),
+        pytest.param(b"[" * 60_000, ".", None, id="nested"),
+    ],
+)
+def test_field_is_a_number_or_unreadable(payload, path, value):
+    assert collect_payloads.extract_values(payload, {"v": path}) == {"v": value}
+
+
+async def test_absent_field_is_a_notice_only_if_no_sensor_has_it():
+    subscriber = Subscriber()
+    for payload in (LAMP, b"", b"online", b"[]"):
+        await subscriber.receive("z/lamp", payload)
+    assert (subscriber.readings, subscriber.problems()) == ([], {})
+    assert subscriber.problems(STALE_AFTER).keys() == {collect_sink.UNMATCHED}
+    await subscriber.receive("z/fridge", b'{"temperature":4}')
+    await subscriber.receive("z/lamp", LAMP)
+    assert not subscriber.problems()
+
+
+async def test_unreadable_values_are_counted_with_few_reports():
+    subscriber = Subscriber()
+    summaries = set()
+    for number in range(150):
+        await subscriber.receive(f"z/{number}", b'{"temperature":null}')
+        summaries.add(subscriber.problems()[collect_sink.UNREADABLE])
+    assert (len(summaries), subscriber.readings) == (3, [])
+    assert not subscriber.problems(STALE_AFTER)
+
+
+async def test_refused_reading_is_a_fault():
+    subscriber = Subscriber(refusal="too many series")
+    await subscriber.receive("z/fridge", b'{"temperature":4}')
+    assert subscriber.problems().keys() == {collect_sink.REFUSED}
+
+
+def test_only_a_lasting_disconnection_is_a_fault():
+    subscriber = Subscriber()
+    subscriber.sink.set_failure("connection lost")
+    assert not subscriber.problems(40)
+    subscriber.sink.set_failure("connection refused")
+    assert subscriber.problems(40).keys() == {collect_sink.DISCONNECTED}
+    subscriber.sink.set_failure("")
+    assert not subscriber.problems()
