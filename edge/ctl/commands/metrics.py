@@ -72,7 +72,7 @@ def metrics() -> None:
 @sensor_option
 @metric_option
 @global_options
-def list_series(opts: GlobalOptions, **selection: str | None) -> None:
+def list_series(opts: GlobalOptions, /, **selection: str | None) -> None:
     """List the current value and state of each series.
 
     AGE counts from the start of the newest aggregation window.
@@ -95,7 +95,7 @@ def list_series(opts: GlobalOptions, **selection: str | None) -> None:
 @click.option("--until", type=TIME_PARAM, help="End before this age or UTC time.")
 @global_options
 def export(
-    opts: GlobalOptions, since: float | None, until: float | None, **selection: str | None
+    opts: GlobalOptions, /, since: float | None, until: float | None, **selection: str | None
 ) -> None:
     """Print the stored history as CSV, one series after another.
 
@@ -125,7 +125,7 @@ def export(
 @metric_option
 @options.yes_option
 @global_options
-def forget(opts: GlobalOptions, yes: bool, **selection: str | None) -> None:
+def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:
     """Delete series with their history, such as those of a removed sensor.
 
     A series appears again with its next reading.
