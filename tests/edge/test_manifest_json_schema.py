@@ -33,6 +33,8 @@ permissions = { "/run/secrets/token" = { uid = 1 } }
 image = "registry.example/a:1"
 volumes = ["data:/data"]
 replicate = { copies = 2 }
+collect = [{ topic = "mqtt://broker.lan/+", values = { t = "." } }]
+alerts = { warm = { metric = "t", above = 8 } }
 [workload.job]
 build = { secrets = { token = { env = "TOKEN" } } }
 run = {}
@@ -51,7 +53,7 @@ def tables(schema, path=()):
         yield from tables(inner, (*path, key))
     for inner in schema.get("anyOf", ()):
         yield from tables(inner, path)
-    if inner := schema.get("additionalProperties"):
+    if inner := schema.get("additionalProperties") or schema.get("items"):
         yield from tables(inner, (*path, "*"))
 
 
@@ -72,7 +74,7 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
     accepted = {("values",): {"site", "node"}}  # the user chooses its other keys
 
     def record(table, known):
-        names = {"service", "db", "job", "nofile", "token", "/run/secrets/token"}
+        names = {"service", "db", "job", "nofile", "token", "/run/secrets/token", "warm", 0}
         path = tuple("*" if each in names else each for each in table.place.path)
         accepted[path] = {key for key, hint in known.items() if not hint}
 
