@@ -1,5 +1,6 @@
 """A device's real store and forward, with real files, a manual clock and a model of the hub."""
 
+import os
 import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -8,8 +9,10 @@ from random import Random
 
 import msgspec
 
+from edge import documents, trust
 from edge.mqtt.events import PublishResult
 from edge.telemetry.series import BATCH_MAX_BYTES, SeriesBatch, SeriesKey, StoredBatches
+from node.device.device import open_device_state
 from node.device.problems import DeviceProblems
 from node.readings.clock import ClockSources
 from node.readings.pipeline import ReadingPipeline
@@ -18,6 +21,7 @@ from node.readings.schedule import SeriesBudget
 from node.readings.store import ReadingStore
 from node.settings import Settings, UplinkType
 from node.telemetry.budget import BandwidthBudget, wire_size
+from tests.support import builders
 
 START = 1_798_761_600  # midnight
 TOPIC_ROOT = "edge/v1/shop/nodes/till-7"
@@ -26,6 +30,21 @@ Points = dict[tuple[SeriesKey, int], tuple[float, float, float]]
 
 def series_key(number: int = 0, name: str = "temp_c") -> SeriesKey:
     return SeriesKey("cold/mqtt~north", f"freezer-{number}", name)
+
+
+def enrol_device(state: Path) -> None:
+    """Create the state folder of a device on which a real daemon can start."""
+    state.mkdir()
+    (state / "anchor").write_text(f"{builders.FLEET} {builders.empty_ledger().anchor}\n")
+    device = open_device_state(Settings(state=state), None, os.urandom, lambda: builders.NOW)
+    keys = device.identity
+    member = builders.member(builders.Device("n1"))
+    member = msgspec.structs.replace(member, device=keys.device, keys=keys.public)
+    for signed in (*builders.enrolled(), documents.sign(member, builders.JOIN, keys.sign)):
+        verdict = trust.judge(signed, device.ledger, builders.NOW)
+        assert isinstance(verdict, trust.Accepted), verdict
+        device.ledger.record(verdict)
+        device.store.save_documents([verdict], device.ledger)
 
 
 def merge_point(points: Points, key: SeriesKey, at: int, values: Sequence[float]) -> None:

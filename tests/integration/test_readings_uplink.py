@@ -1,0 +1,82 @@
+"""Application metrics from a workload's socket, through a real broker, to their acknowledgement."""
+
+import asyncio
+import json
+import time
+
+import msgspec
+import pytest
+
+from edge import envelope, topics
+from edge.documents import schemas
+from edge.telemetry.series import SeriesBatch, StoredBatches
+from node.readings.service import ReadingsService
+from node.settings import Settings
+from node.telemetry.budget import BandwidthBudget
+from node.telemetry.endpoint import CustomMetricsServer
+from tests.integration.test_uplink import long_lived_site
+from tests.node.telemetry.test_endpoint import OK, post, serving, workload_folder
+from tests.support import builders
+from tests.support.broker_site import FLEET, eventually, messages, online, running
+from tests.support.links import N1, linked
+
+pytestmark = pytest.mark.long
+
+
+def receive(agent, *documents):
+    assert agent.receive(envelope.bundle([builders.signed(each) for each in documents]))
+
+
+async def test_posts_are_delivered_after_a_restart_without_their_deployment(tmp_path):
+    site = long_lived_site(tmp_path)
+    settings = Settings(state=tmp_path / "n1", run=tmp_path)
+    folder = workload_folder(tmp_path / "sockets", "web/web")
+    skipped = 0.0
+
+    def start_service():
+        budget = BandwidthBudget(daily=3e6)
+        return ReadingsService(agent, settings, link, budget, lambda: time.monotonic() + skipped)
+
+    async def acknowledge():
+        ((_, payload),) = await messages(hub, 1)
+        batch = msgspec.json.decode(payload, type=SeriesBatch)
+        answer = StoredBatches(ids=(batch.id,), now=builders.NOW + skipped)
+        await hub.publish(topics.stored(FLEET, "n1"), msgspec.json.encode(answer))
+        return {tuple(each.key): each.points[0][2] for each in batch.series}
+
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), topics.telemetry_series(FLEET, "n1")) as hub,
+        linked(site) as link,
+    ):
+        agent = link.agent
+        agent.device = msgspec.structs.replace(agent.device, clock=lambda: 0.0)
+        assignment = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
+        receive(agent, builders.deployment(), assignment)
+        first = start_service()
+        endpoint = CustomMetricsServer(tmp_path / "sockets", lambda: first)
+        endpoint.open_workload_sockets()
+        async with serving(endpoint):
+            many = [{"sensor": f"s{n}", "values": {"t": 0.0004}} for n in range(127)]
+            assert (await post(folder, json.dumps(many))).startswith(OK)
+            assert (await post(folder, '{"at": 1, "excess": 2}')).startswith(OK)
+            assert b" 400 " in await post(folder, '[{"values": {"excess": 2}}]')
+        assert set(endpoint.take()["web/web"]) == {"app_at", "app_excess"}
+
+        receive(agent, builders.tombstone())
+        skipped = 400.0
+        service = start_service()
+        service.wake()
+        assert list(settings.readings_folder.glob("*.segment"))
+        assert not link.accepts_series
+        await hub.publish(topics.reads(FLEET), schemas.encode_schema_announcement(1), retain=True)
+        await eventually(lambda: link.accepts_series)
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(service.run())
+            assert await acknowledge() == {}
+            stored = await acknowledge()
+            await eventually(lambda: not list(settings.readings_folder.glob("*.segment")))
+            task.cancel()
+    assert len(stored) == 128
+    assert stored["web/web.1", "s0", "t"] == 0.0004
+    assert stored["web/web.1", "", "at"] == 1
