@@ -50,9 +50,11 @@ async def test_posts_are_delivered_after_a_restart_without_their_deployment(tmp_
         linked(site) as link,
     ):
         agent = link.agent
+        agent.ledger.me = N1.id
         agent.device = msgspec.structs.replace(agent.device, clock=lambda: 0.0)
         assignment = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
         receive(agent, builders.deployment(), assignment)
+        assert agent.replicas(), agent.journal.unsent_events()
         first = start_service()
         endpoint = CustomMetricsServer(tmp_path / "sockets", lambda: first)
         endpoint.open_workload_sockets()
