@@ -4,14 +4,13 @@ Points are charged when they are recorded, so a backlog is already paid for and 
 """
 
 from collections.abc import Collection, Iterator
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
 from edge.telemetry.series import BATCH_MAX_BYTES, SeriesKey
 from edge.units import DAY, HOUR
 from node.readings import windows
-from node.settings import UplinkProfile
 from node.telemetry.budget import MESSAGE_OVERHEAD_BYTES, BandwidthBudget
 
 WINDOW_LENGTHS = (60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200, 86_400)
@@ -27,6 +26,17 @@ EXCHANGE_BYTES = 2 * MESSAGE_OVERHEAD_BYTES + 220
 SERIES_SYNTAX_BYTES = 44
 POINT_SYNTAX_BYTES = 11
 MEAN_DIGITS = 19
+
+
+class MetricsProfile(Protocol):
+    """The part of `node.settings.UplinkProfile` that concerns metrics."""
+
+    @property
+    def telemetry_every(self) -> float: ...
+    @property
+    def series_every(self) -> float: ...
+    @property
+    def telemetry_budget(self) -> float: ...
 
 
 class SendSchedule(NamedTuple):
@@ -50,7 +60,7 @@ class SeriesUsage(Struct, kw_only=True):
 class SeriesBudget:
     """Chooses the schedule, and reserves its traffic in the device's budget for all metrics."""
 
-    def __init__(self, profile: UplinkProfile, shared: BandwidthBudget, uptime: float) -> None:
+    def __init__(self, profile: MetricsProfile, shared: BandwidthBudget, uptime: float) -> None:
         longest = min(HOUR, profile.telemetry_every)
         window = max((e for e in WINDOW_LENGTHS if e <= longest), default=WINDOW_LENGTHS[0])
         every = max(window, int(min(profile.series_every, SEND_INTERVALS[-1])) // window * window)
