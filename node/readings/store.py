@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import files
 from edge.errors import StoreError
@@ -102,7 +103,11 @@ class ReadingStore:
         self, stored: Iterable[SeriesWindow], seconds: int
     ) -> list[SeriesWindow]:
         corrections = self.spool.corrections
-        return [windows.correct_time(e, corrections.get(e.boot), seconds) for e in stored]
+        corrected = (windows.correct_time(e, corrections.get(e.boot), seconds) for e in stored)
+        # An estimate in the future is wrong, and the hub would hold back the spool until then.
+        now = self.clock.now()
+        booted_at = now - self.clock.sources.uptime()
+        return [replace(e, at=booted_at) if e.boot and e.at > now else e for e in corrected]
 
     def spool_if_due(self, closed: Sequence[SeriesWindow], *, is_online: bool) -> None:
         """Move closed windows, given oldest first, to the disk; and enforce the size limits."""

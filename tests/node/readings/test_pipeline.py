@@ -106,6 +106,15 @@ async def test_boot_without_any_time_follows_the_last_known_time(device):
     assert sent == [(0, False), (120, True)]
 
 
+async def test_estimated_times_are_never_in_the_future(tmp_path):
+    device = SensorDevice(tmp_path, has_ntp=False)
+    device.store.clock.boot.estimate = START + 3 * DAY
+    await run_offline(device, 50, series=1)
+    device.reboot()
+    await device.run(60)
+    assert device.hub.points.keys() == device.expected.keys()
+
+
 async def test_damaged_record_loses_only_itself(device):
     await run_offline(device, 1000, series=1, step=20)
     first, second, *rest = device.segments[0].read_bytes().splitlines(keepends=True)
