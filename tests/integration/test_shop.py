@@ -33,6 +33,7 @@ FIRST_DEVICES = ("n1", "n2", "n3")
 SECOND_DEVICE = "n4"
 CURRENCIES = {FIRST: "EUR", SECOND: "CHF", THIRD: "EUR"}
 SALE_INTERVAL = 0.1
+SYNC_INTERVAL = 10.0
 PATIENCE = 240.0
 
 
@@ -170,6 +171,11 @@ class ShopChain:
         listing = json.loads(self.lab.edgectl("volumes", "-o", "json", code=None).stdout)
         return [each for each in listing["volumes"] if each["state"] == "diverged"]
 
+    def has_recent_copy(self) -> bool:
+        volumes = self.lab.rows("volumes")["volumes"]
+        ages = (each["age"] for each in volumes if each["state"] == "copy")
+        return any(age is not None and age < SYNC_INTERVAL for age in ages)
+
     def read_version(self, volume: dict) -> dict[str, int]:
         """Return the sales in a version of the database's volume."""
         archive = self.lab.folder / f"{volume['id']}.tar"
@@ -297,6 +303,23 @@ def test_a_new_shop_gets_the_good_revision_without_a_deploy(chain: ShopChain) ->
         chain.lab.edgectl("secret", "sync")
         chain.wait_until_healthy()
         chain.open_shop(THIRD, "2")
+
+
+def test_a_drain_moves_the_database_with_every_sale(chain: ShopChain) -> None:
+    """The database stops for its last sync, so only the uncordon goes unnoticed."""
+    device = chain.device_of("db")
+    runs = chain.migration_runs()
+    with chain.selling(interrupted=FIRST):
+        chain.lab.edgectl("node", "drain", device, "--wait", f"--timeout={PATIENCE:.0f}s")
+    target = chain.device_of("db")
+    assert target in set(FIRST_DEVICES) - {device}
+    with chain.selling():
+        chain.lab.edgectl("node", "uncordon", device)
+        chain.wait_until_healthy()
+        wait(chain.has_recent_copy, "a standby has a copy again", within=PATIENCE, every=2)
+    assert chain.device_of("db") == target
+    assert chain.diverged_volumes() == []
+    assert chain.migration_runs() == runs
 
 
 def test_the_database_fails_over_without_the_hub(chain: ShopChain) -> None:

@@ -8,6 +8,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 EVENTS = ("update:db", "daemon-restart:db", "link-break:db", "rename:broker", "power-cut:db")
 
 
-def test_a_real_application_keeps_working_through_ordinary_events(tmp_path):
+@pytest.mark.parametrize("is_split", [False, True], ids=["whole", "split"])
+def test_a_real_application_keeps_working_through_ordinary_events(tmp_path, is_split):
     with lab_fleet.start(tmp_path) as fleet:
-        assert runner.run(fleet, EVENTS) == len(EVENTS)
+        assert runner.run(fleet, EVENTS, is_split=is_split) == len(EVENTS)

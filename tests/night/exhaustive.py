@@ -417,7 +417,7 @@ EXHAUSTIVE_PARTS = {
         ("docs/examples/shop", "hub/rollouts", "node/desired", "node/failover", "node/replication"),
     ),
     "soak-short": Part(
-        5,
+        10,
         "a real application through five fixed events",
         integration("soak"),
         (*NETWORK, "node/failover", "node/reconcile"),

@@ -2,6 +2,7 @@
 
 EVENTS is a number, or a list such as ``update:db,link-break,power-cut:broker``.
 A SEED such as ``+1`` is added to the default seed, so that the parts of one night differ.
+An odd SEED makes the database a deployment of its own, also for a list of events.
 """
 
 import math
@@ -30,10 +31,11 @@ def main(selection: str = "100", seed: str = "") -> int:
             default = int(os.environ.get("TUTTI_SEED") or secrets.randbelow(2**31))
             seed = str(default + int(seed or 0))
         sequence = events.random_sequence(int(selection), int(seed))
-        command = f"./dev soak {selection} {seed}"
         print(f"seed {seed}", flush=True)
     else:
-        sequence, command = selection.split(","), f"./dev soak {selection}"
+        sequence = selection.split(",")
+    command = f"./dev soak {selection} {seed}".rstrip()
+    is_split = int(seed or 0) % 2 == 1
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     stop_at = math.inf
     if len(sequence) <= EVENTS_IN_TIME_LIMIT:
@@ -44,7 +46,7 @@ def main(selection: str = "100", seed: str = "") -> int:
         for event in sequence:
             events.parse(event)
         with TemporaryDirectory(prefix="soak-") as folder, lab_fleet.start(Path(folder)) as fleet:
-            count = runner.run(fleet, sequence, stop_at=stop_at)
+            count = runner.run(fleet, sequence, stop_at=stop_at, is_split=is_split)
     except SoakError as failure:
         print(f"{failure}\nfailed; to repeat this run: {command}")
         return 1

@@ -1,7 +1,9 @@
-"""The application of the soak test: two deployments, and their manifests.
+"""The application of the soak test: its deployments, and their manifests.
 
 * ``shop`` is docs/examples/shop. A backup every minute takes the place of the nightly report.
 * ``broker`` has what the shop lacks: Mosquitto with a volume that is not replicated.
+* ``db`` exists only in the split layout. It takes the database and its jobs out of ``shop``, and
+  has `together`, ``failover = "available"``, a fleet-wide secret and no rollout.
 
 Every server runs under app/supervise.sh. The shop also gets a UDP echo service.
 """
@@ -19,6 +21,7 @@ from tests.support.shop_example import EXAMPLE
 
 MQTT_PORT, UDP_PORT = 1884, 8125
 DEPLOYMENTS = ("broker", "shop")
+DATABASE_WORKLOADS = ("db", "migrate", "backup")
 NAMES = {"broker": ("mosquitto", "mqtt"), "shop": ("web", "backend")}
 """The two names of the workload that a rename changes."""
 SYNC_INTERVAL = 10
@@ -56,16 +59,24 @@ class Settings:
     """Whether the migration fails, or Mosquitto has an invalid configuration."""
     failover_after: int = FAILOVER_AFTER
     """Seconds for which the database's standby waits for a lost device."""
+    is_split: bool = False
+    """Whether the database is a deployment of its own. No event changes this."""
 
 
-def initial_settings() -> dict[str, Settings]:
-    """Return the settings of each deployment's first revision."""
-    return {each: Settings(name=NAMES[each][0]) for each in DEPLOYMENTS}
+def initial_settings(*, is_split: bool) -> dict[str, Settings]:
+    """Return the settings of each deployment's first revision, in the order of deployment."""
+    settings = {each: Settings(name=NAMES[each][0], is_split=is_split) for each in DEPLOYMENTS}
+    return {"db": settings["shop"], **settings} if is_split else settings
 
 
 def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Settings) -> Path:
     """Write a deployment's manifest and configuration files into the fleet's folder."""
-    manifest = _shop(fleet, settings) if deployment == "shop" else _broker(settings)
+    if deployment == "broker":
+        manifest = _broker(settings)
+    elif settings.is_split:
+        manifest = _split(_shop(fleet, settings), settings.name)[deployment]
+    else:
+        manifest = _shop(fleet, settings)
     for workload in manifest["workload"].values():
         if "run" not in workload:
             _supervise(workload, fleet, report_port)
@@ -142,6 +153,18 @@ def _adapt_database(workloads: dict, fleet: Fleet, settings: Settings) -> None:
         "needs": ["db"],
         "run": {"at": schedule, "retries": 2, "timeout": 20 * fleet.slowdown},
     }
+
+
+def _split(shop: dict, web: str) -> dict[str, dict]:
+    """Move the database into a deployment that the web service calls; return both manifests."""
+    workloads = {name: shop["workload"].pop(name) for name in DATABASE_WORKLOADS}
+    for workload in workloads.values():
+        del workload["every"], workload["lease"]
+        workload["failover"] = "available"
+    workloads["db"]["accepts"] = [f"shop/{name}" for name in NAMES["shop"]]
+    del workloads["db"]["volumes"]  # `together` alone must replicate the backups
+    shop["workload"][web] |= {"needs": [], "calls": ["db/db"]}
+    return {"db": {"name": "db", "together": True, "workload": workloads}, "shop": shop}
 
 
 def _supervise(workload: dict, fleet: Fleet, report_port: int) -> None:

@@ -28,8 +28,7 @@ RESET_FROM_AGE = 20.0
 """Seconds after which the neighbours know of a connection to the floating address, and reset it."""
 DEVICES = ("db", "broker", "other")
 """Devices are named by what they run, so that a list of events means the same in every run."""
-PARTS = {"db": "shop/db", "broker": "broker", "shop": "shop"}
-"""An event's target → its name in commands."""
+PARTS = ("db", "broker", "shop")
 EVENTS_PER_LONG_OUTAGE = 75
 
 
@@ -40,7 +39,8 @@ def update(session: Session, target: str) -> None:
         following = versions[versions.index(session.settings["shop"].version) - 1]
         session.deploy("shop", version=following)
     elif target == "db":
-        session.deploy("shop", db_build=session.settings["shop"].db_build + 1)
+        deployment = session.db_deployment
+        session.deploy(deployment, db_build=session.settings[deployment].db_build + 1)
     else:
         session.deploy(target, build=session.settings[target].build + 1)
 
@@ -52,13 +52,13 @@ def bad_update(session: Session, target: str) -> None:
         session.settle()  # on the previous revision
         update(session, target)
     else:
-        session.deploy_broken("shop", is_broken=True)
-        session.deploy("shop")
+        session.deploy_broken(session.db_deployment, is_broken=True)
+        session.deploy(session.db_deployment)
 
 
 def rollback(session: Session, target: str) -> None:
     """Return to the newest revision in which the target differs, and that the hub keeps."""
-    deployment = PARTS[target].partition("/")[0]
+    deployment = session.parts[target].partition("/")[0]
 
     def differs(settings: Settings) -> bool:
         current = session.settings[deployment]
@@ -84,11 +84,11 @@ def scale(session: Session, replicas: str) -> None:
 
 def stop_and_start(session: Session, target: str) -> None:
     """Stop a deployment, or the database after each workload that needs it."""
-    if target == "db":
+    if target == "db" and not session.is_split:
         for dependant in ("nginx", "till", session.settings["shop"].name, "migrate", "backup"):
             session.change("stop", f"shop/{dependant}")
-    session.change("stop", PARTS[target])
-    session.change("start", PARTS[target].partition("/")[0])
+    session.change("stop", session.parts[target])
+    session.change("start", session.parts[target].partition("/")[0])
 
 
 def rename(session: Session, deployment: str) -> None:
@@ -101,7 +101,7 @@ def rotate_secret(session: Session, _: str) -> None:
     """Change the database's password, and wait until every server that has it was replaced."""
     since = time.monotonic()
     session.set_password(secrets.token_hex(8), "--wait", session.timeout_option)
-    workloads = ("shop/db~", f"shop/{session.settings['shop'].name}~")
+    workloads = ("db/db.", "shop/db~", f"shop/{session.settings['shop'].name}~")
 
     def is_rotated() -> bool:
         reports = [each for each in session.seen.reports if each.slot.startswith(workloads)]
@@ -125,7 +125,7 @@ def move(session: Session, role: str) -> None:
     """Move the database or the broker to the next device, which may already have the other."""
     devices = list(session.fleet.devices)
     target = devices[devices.index(session.find_device(role)) - 1]
-    session.edgectl("move", PARTS[role], f"--to={target}", session.timeout_option)
+    session.edgectl("move", session.parts[role], f"--to={target}", session.timeout_option)
     if (device := session.find_device(role)) != target:
         raise SoakError(f"the move of {role} to {target} succeeded, but it is on {device}")
 
@@ -196,13 +196,13 @@ def long_power_cut(session: Session, role: str) -> None:
     """
     stay_off = partial(_wait_for_long_outage, session)
     if role == "db":
-        session.deploy("shop", failover_after=LONG_FAILOVER_AFTER)
-        session.history["shop"].pop()  # a rollback must not return to it
+        session.deploy(session.db_deployment, failover_after=LONG_FAILOVER_AFTER)
+        session.history[session.db_deployment].pop()  # a rollback must not return to it
         session.settle()
         takeovers.wait_for_copy(session)
         _cut_power(session, session.find_device(role), stay_off)
         session.settle()
-        session.deploy("shop", failover_after=FAILOVER_AFTER)
+        session.deploy(session.db_deployment, failover_after=FAILOVER_AFTER)
     elif (device := session.find_device(role)) == session.find_device("db"):
         takeovers.wait_for_copy(session)
         _lose_database_device(session, device, stay_off)
@@ -328,7 +328,7 @@ KINDS = {
     "bad-update": Kind(bad_update, ("web", "db")),
     "rollback": Kind(rollback, ("shop", "db", "broker")),
     "scale": Kind(scale, ("3", "1")),
-    "stop-start": Kind(stop_and_start, tuple(PARTS)),
+    "stop-start": Kind(stop_and_start, PARTS),
     "rename": Kind(rename, tuple(NAMES)),
     "rotate-secret": Kind(rotate_secret),
     "drain": Kind(drain, DEVICES),

@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Sequence
 
-from tests.soak import application, checks, clients, events, images, takeovers, transfers
+from tests.soak import checks, clients, events, images, takeovers, transfers
 from tests.soak.fleet import Fleet
 from tests.soak.observations import Observations
 from tests.soak.session import Session, SoakError
@@ -15,7 +15,9 @@ EVIDENCE = (("ps",), ("get", "nodes"), ("alerts",), ("doctor",), ("volumes",), (
 EVIDENCE_LINES = 70
 
 
-def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> int:
+def run(
+    fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf, is_split: bool = False
+) -> int:
     """Deploy the application, run the events, and return how many ran.
 
     No event starts after the monotonic time ``stop_at``. Check 4 applies only if the sequence
@@ -25,7 +27,7 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
     seen, started = Observations(slowdown=fleet.slowdown), []
     images.push_all(fleet.registry, fleet.folder)
     with clients.collect_reports(fleet.host_address, seen) as port:
-        session = Session(fleet, seen, port)
+        session = Session(fleet, seen, port, is_split=is_split)
         if not has_long_outage:
             session.skip_alert_check()
         # The clients start first: a UDP sender must be heard by a receiver that comes later.
@@ -60,7 +62,7 @@ def _deploy(session: Session) -> None:
     certificate = f"--from-file={session.clients.certificate}"
     session.edgectl("secret", "set", "shop/tls", f"--site={session.site}", certificate)
     session.set_password("first")
-    for deployment in application.DEPLOYMENTS:
+    for deployment in session.settings:
         session.deploy(deployment)
     session.settle()
     session.seen.resources.append(session.fleet.sample_resources())
@@ -85,7 +87,7 @@ def _finish(session: Session, *, has_long_outage: bool) -> None:
     if has_long_outage:
         quiet = "doctor and the alerts to go quiet"
         session.wait(lambda: checks.is_quiet(session.diagnose()), quiet, checks.QUIET_AFTER + 20)
-        runs = session.query("runs", "shop/backup")
+        runs = session.query("runs", f"{session.db_deployment}/backup")
         if not any(each["outcome"] == "done" for each in runs):
             raise SoakError(f"no scheduled backup has succeeded: {runs}")
         session.audit()

@@ -26,10 +26,16 @@ class SoakError(AssertionError):
 class Session:
     """Operates the application on a fleet, and runs the checks whenever it waits."""
 
-    def __init__(self, fleet: Fleet, seen: Observations, report_port: int) -> None:
+    def __init__(
+        self, fleet: Fleet, seen: Observations, report_port: int, *, is_split: bool
+    ) -> None:
         self.fleet, self.seen, self._report_port = fleet, seen, report_port
         self.clients = clients.Clients(fleet, seen)
-        self.settings = application.initial_settings()
+        self.is_split = is_split
+        self.db_deployment = "db" if is_split else "shop"
+        self.parts = {"db": "db" if is_split else "shop/db", "broker": "broker", "shop": "shop"}
+        """An event's target → its name in commands."""
+        self.settings = application.initial_settings(is_split=is_split)
         """What each deployment should be running."""
         self.history: dict[str, list[tuple[int, application.Settings]]] = {}
         """Each deployment's successful revisions, oldest first."""
@@ -73,9 +79,11 @@ class Session:
         self.change("deploy", self._manifest(deployment, settings), codes=(FAILED_ROLLOUT,))
 
     def set_password(self, password: str, *options: str) -> None:
-        """Set the site's database password."""
-        secret = ("shop/db-password", f"--site={self.site}", "--from-file=-")
-        self.edgectl("secret", "set", *secret, "--yes", *options, stdin=password)
+        """Set the database's password in each deployment that uses it."""
+        command = ("secret", "set", "--from-file=-", "--yes", *options)
+        if self.is_split:
+            self.edgectl(*command, "db/db-password", stdin=password)
+        self.edgectl(*command, "shop/db-password", f"--site={self.site}", stdin=password)
 
     def find_device(self, role: str) -> str:
         """Return the device of ``db`` or ``broker``, or for ``other`` one that has neither."""
@@ -196,11 +204,14 @@ class Session:
         ]
         if not rows:
             pending.append("edgectl ps shows no replicas")
+        group_devices = {row["node"] for row in rows if row["deployment"] == "db"}
+        if len(group_devices) > 1:
+            pending.append(f"db has `together`, but is on {sorted(group_devices)}")
         servers = sorted(
             (row["node"], f"{row['deployment']}/{row['replica']}")
             for row in rows
             # Only the application's servers report their starts and stops.
-            if not pending and not row.get("job") and row["deployment"] in application.DEPLOYMENTS
+            if not pending and not row.get("job") and row["deployment"] in self.settings
         )
         self.seen.placements.append(Placement(time.monotonic(), tuple(servers) or None))
         running = checks.running_servers(self.seen)

@@ -10,7 +10,7 @@ from tests.soak.observations import ROWS, Takeover
 from tests.soak.session import Session, SoakError
 from tests.support import shop_example
 
-DATA_VOLUME_PREFIX = "shop/db-"
+DATA_VOLUME_PREFIX = "db-"
 """The beginning of the generated name of PostgreSQL's anonymous volume."""
 
 
@@ -18,7 +18,8 @@ def wait_for_copy(session: Session) -> None:
     """Wait until a standby has a recent copy of the database, which it may lack after a move."""
 
     def has_copy() -> bool:
-        ages = (e["age"] for e in _volumes(session, "copy") if e["deployment"] == "shop")
+        copies = _volumes(session, "copy")
+        ages = (each["age"] for each in copies if each["deployment"] == session.db_deployment)
         limit = 2 * SYNC_INTERVAL * session.fleet.slowdown
         return any(age is not None and age < limit for age in ages)
 
@@ -38,7 +39,8 @@ def audit(session: Session, device: str, lost_at: float) -> None:
 
     def find_data_volume() -> str:
         volumes = diverged_volumes(session, "--on", device)
-        return next((each for each in volumes if each.startswith(DATA_VOLUME_PREFIX)), "")
+        prefix = f"{session.db_deployment}/{DATA_VOLUME_PREFIX}"
+        return next((each for each in volumes if each.startswith(prefix)), "")
 
     volume = session.wait(find_data_volume, f"{device} to keep the database as diverged")
     session.settle()
