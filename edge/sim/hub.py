@@ -35,18 +35,22 @@ from hub.intake.writer import BatchResponse, StateWriter
 from hub.keys import authority
 from hub.keys.identity import HubIdentity
 from hub.store.database_thread import DatabaseThread
-from hub.store.state import HubState
+from hub.store.records import WriteBatch
+from hub.store.state import DatabaseSnapshot, HubState, load_state
 
 ResultT = TypeVar("ResultT")
 SCHEDULING_SECONDS = 0.05
 """The time that a scheduling decision takes. Reports that arrive meanwhile are batched."""
 
 
-class _NoDatabase:
+class _MetadataOnlyDatabase:
     write_error = ""
 
-    async def commit(self, _batch: object) -> None:
-        pass
+    def __init__(self) -> None:
+        self.meta: dict[str, str] = {}
+
+    async def commit(self, batch: WriteBatch) -> None:
+        self.meta.update(batch.meta)
 
     async def events(self, *_: object) -> tuple[()]:
         return ()
@@ -61,8 +65,9 @@ class SimStateWriter(StateWriter):
     """Starts with no documents, knowing only the fingerprint of the fleet's root key."""
 
     def __init__(self, clock: Callable[[], float], log: Callable[[str, str], None]) -> None:
+        self._stored = _MetadataOnlyDatabase()
         super().__init__(
-            _identity(), cast("DatabaseThread", _NoDatabase()), clock, fleet.SECONDS_PER_YEAR
+            _identity(), cast("DatabaseThread", self._stored), clock, fleet.SECONDS_PER_YEAR
         )
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True)
         self.state = HubState(hub=self.identity.key.public, ledger=ledger)
@@ -72,6 +77,8 @@ class SimStateWriter(StateWriter):
         self._log = log
 
     def restart(self) -> None:
+        loaded = load_state(self.state.hub, DatabaseSnapshot(meta=self._stored.meta))
+        self.state.finished_runs = loaded.finished_runs
         self.state.presence.clear()
         self.state.subscribed_since = math.inf
         self._handler = MessageHandler(counters=self.backlog.counters)

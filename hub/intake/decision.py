@@ -170,7 +170,8 @@ def apply_scheduling_decision(
         state.add_hub_signed_document(item.document, item.digest, item.envelope)
     state.planned_at.update(decision.site_plans.signed_at)
     state.slot_owners.update(decision.plan.slot_owners)
-    state.finished_runs = decision.plan.finished_runs
+    if decision.plan.finished_runs is not None:
+        state.finished_runs = decision.plan.finished_runs
     state.placed = dict(decision.deployments)
     state.rollout_records.update(decision.rollout_records)
     if decision.rolled_back is not None:

@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Unpack
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from edge import envelope, tls
 from edge.api.alerts import Alerts
@@ -52,7 +52,7 @@ from hub.rollouts import health_reports, manager, outcomes, secret_rotation
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch
-from hub.store.state import DatabaseSnapshot, HubState, load_state
+from hub.store.state import FINISHED_RUNS_META_KEY, DatabaseSnapshot, HubState, load_state
 from hub.store.write_buffer import WriteBuffer
 from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
@@ -535,12 +535,15 @@ def _batch(
     )
     if decided is None:
         return batch
+    meta = outcomes.encode_rolled_back(decided.rolled_back)
+    if decided.plan.finished_runs is not None:
+        meta[FINISHED_RUNS_META_KEY] = json.encode(decided.plan.finished_runs).decode()
     return replace(
         batch,
         slot_owners=decided.plan.slot_owners,
         rollouts=decided.rollout_records,
         evidence=decided.new_evidence,
-        meta=outcomes.encode_rolled_back(decided.rolled_back),
+        meta=meta,
     )
 
 

@@ -101,7 +101,7 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     reports: Iterable[Report] = ()
     """The last report of each device, including revoked and replaced ones."""
     finished_runs: Mapping[Slot, int] = field(default_factory=dict)
-    """The previous decision's `AssignmentChanges.finished_runs`."""
+    """The last finished run of each job that is between two devices, so that none reports it."""
 
 
 class AssignmentChanges(Struct, frozen=True, kw_only=True):
@@ -115,8 +115,8 @@ class AssignmentChanges(Struct, frozen=True, kw_only=True):
     """At-most-once replicas that may not move yet, each with its target device and the reason."""
     deferred: Mapping[Slot, NodeName] = field(default_factory=dict)
     """New replicas that a rollout has not reached yet, and their future devices."""
-    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
-    """The last finished run of each job that is between two devices, so that none reports it."""
+    finished_runs: Mapping[Slot, int] | None = None
+    """The next `CurrentPlacement.finished_runs`, if it changed and must be stored."""
     is_handing_over: bool = False
     """Whether any replica's move is waiting for a status report from a device."""
 
@@ -146,17 +146,18 @@ def compute_assignment_changes(
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
+    finished_runs = {
+        slot: ended
+        for slot in {*waiting, *current.finished_runs} - places.keys()
+        if _spec_for(desired, slot) and (ended := _last_finished_run(current, previous, slot))
+    }
     return AssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
         slot_owners=new,
         taken_over=taken_over,
         waiting=waiting,
         deferred=deferred,
-        finished_runs={
-            slot: ended
-            for slot in {*waiting, *current.finished_runs} - places.keys()
-            if _spec_for(desired, slot) and (ended := _last_finished_run(current, previous, slot))
-        },
+        finished_runs=None if finished_runs == current.finished_runs else finished_runs,
         is_handing_over=bool(lingering or current.handed_over or waiting),
     )
 

@@ -49,6 +49,7 @@ FLEET_NAME_META_KEY = "fleet"
 TRUST_ANCHOR_META_KEY = "anchor"  # the fingerprint of the fleet's root key
 LEADER_TERM_META_KEY = "term"  # the leader hub's election term
 LEADER_SINCE_META_KEY = "leads-since"  # the time of its election
+FINISHED_RUNS_META_KEY = "finished-runs"
 LEADER_TERM_MAX = VERSION_JUMP_MAX
 """The cap on the leader election term, because a newly enrolled device rejects higher values.
 
@@ -116,7 +117,7 @@ class HubState(Struct, kw_only=True):
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """The latest signed list of replicas for each device, by device ID."""
     finished_runs: Mapping[Slot, int] = field(default_factory=dict)
-    """The last finished run of each at-most-once job that is moving; it is not stored."""
+    """The last finished run of each at-most-once job that is moving."""
     slot_owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     seq_floors: dict[str, int] = field(default_factory=dict)
     """The sequence numbers of damaged replica assignments and failover plans, never to be reused.
@@ -352,6 +353,8 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     for row in snapshot.reports:
         _replay_report(state, row)
     state.slot_owners = dict(snapshot.slot_owners)
+    finished_runs = snapshot.meta.get(FINISHED_RUNS_META_KEY, "")
+    state.finished_runs = decoding.try_decode(finished_runs, dict[Slot, int]) or {}
     state.rollout_records = {name: _reset_timers(each) for name, each in snapshot.rollouts.items()}
     rolled_back = snapshot.meta.get(outcomes.ROLLED_BACK_META_KEY, "")
     state.cache.history.rolled_back = outcomes.decode_rolled_back(rolled_back)

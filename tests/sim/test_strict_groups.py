@@ -133,3 +133,22 @@ def test_new_group_keeps_the_highest_term_of_its_members(world) -> None:
     device.daemon.site.failover.ownership.raise_term("shop/web.1", 7)
     assert deploy(world, workloads, together=True) == ExitCode.OK
     assert device.daemon.site.failover.ownership.current_term("shop/web.1") >= 7
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_finished_job_is_not_repeated_if_the_hub_restarts_during_its_move(world) -> None:
+    job = {"image": SERVICE["image"], "failover": "strict", "run": {}}
+    assert deploy(world, {"alter": job}) == ExitCode.OK
+    (first,) = world.container_runs
+    links = network.links_of_host(first.node, [network.BROKER])
+    world.network.cut_links(links)
+    assert run(world, f"node drain {first.node}") == ExitCode.OK
+    assert not assigned_devices(world)
+    world.hub.restart()
+    world.network.restore_links(links)
+    assert assigned_devices(world.run_for(120)) == world.nodes.keys() - {first.node}
+    assert list(world.container_runs) == [first]
+
+
+def assigned_devices(world: Simulation) -> set[str]:
+    return {each.node for each in world.hub.writer.state.assignments.values() if each.replicas}
