@@ -231,7 +231,8 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     draft = pipeline.prepare_deploy(fleet, content)
     terminal.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
-    warnings = (*undo.override_warnings(newest, workloads), *sealed, *draft.plan.warnings)
+    dropped = undo.dropped_override_warnings(old, workloads)
+    warnings = (*undo.override_warnings(newest, workloads), *dropped, *sealed, *draft.plan.warnings)
     plan = replace(draft.plan, warnings=warnings)
     return replace(draft, plan=plan)
 

@@ -127,6 +127,18 @@ def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Itera
             yield f"this undo changes {new.name} from {before} to {after}"
 
 
+def dropped_override_warnings(old: Deployment, restored: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each override of revision ``old`` that an undo to it leaves out."""
+    for new in restored:
+        original = old.workloads_by_name[new.name]
+        before, after = map(overrides.describe_replicas, (original, new))
+        if before != after and (override := overrides.describe_override(original)):
+            yield (
+                f"in revision {old.version}, {new.name} {override}; this undo does not restore"
+                f" that ({after}), but `--to {old.version}` does"
+            )
+
+
 def sealed_file_warnings(restored: Iterable[Workload]) -> Iterator[str]:
     """Yield a warning for each workload with mounted files that are stored as secrets."""
     for workload in restored:

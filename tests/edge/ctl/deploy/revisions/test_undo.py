@@ -139,6 +139,16 @@ def test_does_not_restore_a_failed_revision_that_an_override_replaced():
     assert undone(OLD, NEW, BAD, scale(NEW, 5), fallbacks={3: 2}) == scale(OLD, 5)
 
 
+@pytest.mark.parametrize("workload", [OLD, scale(OLD, 5), stop(OLD)])
+@pytest.mark.parametrize("is_default", [False, True])
+def test_warns_of_an_override_that_it_does_not_restore(workload, is_default):
+    old = a.deployment("web", 2, workloads=(workload,))
+    newest = a.deployment("web", 3, workloads=(NEW,))
+    restored = undo.workloads_to_restore(newest, old, keep_overrides=is_default)
+    warnings = list(undo.dropped_override_warnings(old, restored))
+    assert bool(warnings) == (is_default and workload != OLD)
+
+
 def test_warns_before_it_stops_a_workload():
     newest = a.deployment("web", 3, workloads=(NEW,))
     assert len(list(undo.override_warnings(newest, [stop(OLD)]))) == 1
