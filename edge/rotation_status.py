@@ -29,12 +29,19 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
         return bool(self.failed or self.pending)
 
     @property
+    def isolated_site(self) -> str | None:
+        return rules.isolated_site((each.site, each) for each in self.failed)
+
+    @property
     def summary(self) -> str:
         if self.failed:
             broken = join_truncated(map(label, self.failed))
-            count = sum(each.rotation == "waiting" for each in (*self.pending, *self.offline))
+            site = self.isolated_site
+            stopped = (e for e in (*self.pending, *self.offline) if site in {None, e.site})
+            count = sum(each.rotation == "waiting" for each in stopped)
+            where = f" at {site} only" if site else ""
             kept = f"; the old value stays on {pluralise(count, 'replica')}" if count else ""
-            return f"secret rotation stopped: the new value breaks {broken}{kept}"
+            return f"secret rotation stopped{where}: the new value breaks {broken}{kept}"
         total = len(self.pending) + len(self.offline) + len(self.current)
         return f"rotating secrets, {len(self.current)} of {total} replicas done"
 

@@ -1,9 +1,9 @@
 """Rules for secret rotation that devices, the hub and `edgectl` share."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Literal
 
-from edge import conditions, secret_files
+from edge import conditions, secret_files, secret_values
 from edge.conditions import HasConditions
 from edge.documents import Deployment
 from edge.model import Workload
@@ -38,6 +38,21 @@ def reported_state(replica: HasConditions) -> RotationState | None:
 def failed_secrets(replica: HasConditions) -> list[str]:
     """Return the full names of the secrets with whose new values a replica fails."""
     return conditions.find_value(replica, conditions.ROTATION, "secrets").split()
+
+
+def isolated_site(failures: Iterable[tuple[str, HasConditions]]) -> str | None:
+    """Return the site at which alone a rotation stops, given each failed replica with its site.
+
+    Values that belong to one site or device say nothing about the others. A second failing site
+    suggests a common mistake, which must not reach every site.
+    """
+    sites = set()
+    for site, replica in failures:
+        names = failed_secrets(replica)
+        if not names or any(secret_values.secret_of(name) == name for name in names):
+            return None
+        sites.add(site)
+    return sites.pop() if len(sites) == 1 else None
 
 
 def is_staged(deployment: Deployment | None) -> bool:

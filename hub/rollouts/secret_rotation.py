@@ -5,7 +5,8 @@
 - The first turn is a canary. After it, ``max_unavailable`` and ``group_by`` apply as in a rollout:
   replicas that are down count too, unless they were down before the rotation.
 - With values or waves per site, the turns go site by site, and the whole first site is the canary.
-- After a failure no turn begins. A device in its turn gets any later value at once.
+- After a failure no turn begins, but if a single site fails with its own values, the others go on.
+- A device in its turn gets any later value at once.
 - An offline device has its turn when it reconnects. Devices without replicas get the values last.
 - A device that has no value yet is never kept waiting.
 
@@ -265,6 +266,8 @@ class _Step:
         down = (key for each in online for key in each.down)
         self.down_since = {key: self.before.down_since.get(key, went_down) for key in down}
         self.turns: dict[str, Turn] = {}
+        self.stopped: set[str] = set()
+        """The devices that a failure holds up; they use none of the budget."""
         self.is_by_site = rules.is_by_site(deployment)
         outdated = (e for e in self.devices.values() if e.is_online and self._outdated_users(e))
         self.unfinished_sites = {each.status.site for each in outdated if self.is_by_site}
@@ -276,14 +279,16 @@ class _Step:
         waiting = [e for e in self.devices.values() if self._outdated_users(e)]
         waiting = [e for e in waiting if e.status.name not in self.turns and e.is_online]
         is_staged = rules.is_staged(self.deployment)
-        is_stopped = any(each.has_failed for each in self.turns.values())
+        self.stopped = self._stopped_devices() if is_staged else set()
+        waiting = [each for each in waiting if each.status.name not in self.stopped]
         if not is_staged:
             self.turns |= {each.status.name: Turn(started_at=self.now) for each in waiting}
-        elif not is_stopped and self.now >= self.inputs.known_at:
+        elif self.now >= self.inputs.known_at:
             self._begin_turns(waiting)
         released = set(self.turns)
-        if not is_staged or not (is_stopped or waiting or self._counted_turns()):
-            released |= {name for name, e in self.devices.items() if not self._outdated_users(e)}
+        if not is_staged or not (waiting or self._counted_turns()):
+            idle = {name for name, each in self.devices.items() if not self._outdated_users(each)}
+            released |= idle - self.stopped
         return Rotation(
             versions=self.versions,
             turns=self.turns,
@@ -294,6 +299,20 @@ class _Step:
             nodes=frozenset(self.devices),
             wake_at=min((at for at in self._wake_times() if at > self.now), default=None),
         )
+
+    def _stopped_devices(self) -> set[str]:
+        failed = [self.devices[name] for name, turn in self.turns.items() if turn.has_failed]
+        if not failed:
+            return set()
+        site = rules.isolated_site(
+            (device.status.site, replica)
+            for device in failed
+            for replica in device.reported.values()
+            if rules.reported_state(replica) == "failed"
+        )
+        if site is None or not all(each.can_report for each in failed):
+            return set(self.devices)
+        return {name for name, each in self.devices.items() if each.status.site == site}
 
     def _outdated_users(self, device: _Device) -> list[ReplicaPlace]:
         users = device.users if device.outdated else ()
@@ -342,6 +361,7 @@ class _Step:
         return [
             device
             for name, turn in self.turns.items()
+            if name not in self.stopped
             if ((device := self.devices[name]).is_online and not device.outdated)
             or self.now < turn.started_at + self.deadline
         ]
@@ -355,7 +375,7 @@ class _Step:
         max_turns = admission.limit if self.has_passed else 1
         rotating = self._counted_turns()
         recent = (key for key, at in self.down_since.items() if self.now < at + self.deadline)
-        down = [node for node, _ in recent if node not in self.turns]
+        down = [node for node, _ in recent if node not in self.turns and node not in self.stopped]
         for device in rotating:
             admission.admit(device.status.site, device.status.name)
         for node in down:

@@ -243,6 +243,11 @@ class Rotation(RevisionStep, kw_only=True):
             problem = "cannot wait: the secret is set, but this hub is too old to report a rotation"
             return Progress("failed", f"{problem}; upgrade edge-hub", exit_code=ExitCode.FAILURE)
         replicas = rotation_status.rotation_progress(name, rows.status.replicas)
+        site = replicas.isolated_site
+        awaited_sites = {each.site for each in users if each.slot in self.slots}
+        if site and awaited_sites and site not in awaited_sites:
+            elsewhere = (each for each in rows.status.replicas if each.site != site)
+            replicas = rotation_status.rotation_progress(name, elsewhere)
         confirmed = [each for each in replicas.current if each.state != "unknown"]
         confirmed = [each for each in confirmed if not self.slots or each.slot in self.slots]
         down = [each for each in confirmed if each.workload in self.workloads and not each.healthy]

@@ -4,8 +4,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from edge import conditions, topics
 from edge import secret_rotation as rules
-from edge import topics
 from edge.documents import schemas
 from edge.model import Held, Neighbour
 from edge.rollout.shapes import Limit, Rollout, Wave
@@ -117,6 +117,19 @@ def test_first_site_finishes_before_the_next_begins():
             assert fleet.sent_to == [device.name]
             fleet.has(device, 2)
         assert not fleet.state.rotations
+
+
+def test_failed_value_of_a_site_stops_only_that_site():
+    fleet = TwoSites(IN_ORDER)
+    fleet.set_secret(2)
+    failure = conditions.create(conditions.ROTATION, "failed", secrets=fleet.value_of(N1))
+    reason = rules.format_reason("failed", f"with the new value of {fleet.value_of(N1)}: exited")
+    fleet.has(N1, 2, **FAILED | {"reason": reason}, conditions=(failure,))
+    assert fleet.sent_to == ["n2"]
+    fleet.has(N2, 2)
+    assert fleet.sent_to == []
+    fleet.has(N1, 2)
+    assert fleet.sent_to == ["n3"]
 
 
 def test_value_of_one_site_leaves_the_others_alone():
