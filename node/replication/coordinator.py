@@ -360,7 +360,8 @@ class DataCoordinator(Struct, kw_only=True):
         if (deployment := self.loop.agent.ledger.deployments.get(name)) is None:
             return RevisionInfo()
         if name not in self._revisions or self._revisions[name].number != deployment.version:
-            self._revisions[name] = units.describe_revision(deployment)
+            site = self.loop.agent.device_status().site
+            self._revisions[name] = units.describe_revision(deployment, site)
         gates = self.loop.agent.rollouts.revision_change_conditions()
         return replace(self._revisions[name], has_failed=gates.has_revision_failed(deployment))
 

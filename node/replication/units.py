@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from edge import control_labels
 from edge.documents import Deployment, Node
-from edge.model import ReplicaPlace, Workload
+from edge.model import ReplicaPlace, ValueTable, Workload
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, Replicate
 from edge.names import (
     deployment_of,
@@ -121,14 +121,24 @@ def groups_alike(one: Deployment, other: Deployment) -> bool:
     return first == second
 
 
-def describe_revision(deployment: Deployment) -> RevisionInfo:
+def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
     workloads = [replace(each, replicas=1, prefer={}) for each in deployment.workloads]
+    if all(each.reach == "site" for each in workloads):  # else other sites may write to the data
+        workloads = [replace(e, value_tables=_values_for_site(e, site)) for e in workloads]
     digest = hashlib.sha256(msgspec.json.encode(workloads, order="deterministic")).digest()
     return RevisionInfo(
         number=deployment.version,
         spec=int.from_bytes(digest[:7]),
         runs_jobs=any(each.run and each.run.is_once for each in deployment.workloads),
     )
+
+
+def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
+    """Drop the other sites' values. Those of devices stay, as their names show no site."""
+    return {
+        key: replace(table, site={site: table.site[site]} if site in table.site else {})
+        for key, table in workload.value_tables.items()
+    }
 
 
 def has_data(spec: UnitSpec, with_anonymous_volumes: Collection[str]) -> bool:

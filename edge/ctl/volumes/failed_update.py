@@ -1,5 +1,6 @@
 """Explains what a failed update means for a deployment's data, and how to go back."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
@@ -40,13 +41,20 @@ def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, Da
     return [(node, data) for node, data in reported if name in map(deployment_of, data.slots)]
 
 
+def with_neighbours(nodes: Sequence[NodeRow]) -> list[NodeRow]:
+    """Return the devices that are not alone at their site."""
+    sizes = Counter(node.site for node in nodes)
+    return [node for node in nodes if sizes[node.site] > 1]
+
+
 def lag_warnings(deployment: Deployment, nodes: Iterable[NodeRow]) -> Iterator[str]:
     """Yield a warning for each original that could not sync just before this revision."""
     for node, data in reported_data(deployment.name, nodes):
         is_marked = data.role == "primary" and data.marked_revision == deployment.version
         if not is_marked or data.marked_lag == 0:
             continue
-        problem = f"{node.name} could not sync {join_truncated(data.volumes or data.slots)}"
+        cause = "could not sync" if data.copies else "had no standby for"
+        problem = f"{node.name} {cause} {join_truncated(data.volumes or data.slots)}"
         effect = "it has no restore point, or one of unknown age"
         if data.marked_lag is not None:
             effect = f"its restore point is from {format_duration(data.marked_lag)} earlier"

@@ -93,7 +93,9 @@ class _RevisionWatch:
         if self.deployment.version > 1 and any(e.replicate for e in self.deployment.workloads):
             from edge.ctl.volumes import failed_update
 
-            for line in failed_update.lag_warnings(self.deployment, self._hub.nodes()):
+            # The plan has already warned that a site of one device has no copy.
+            nodes = failed_update.with_neighbours(self._hub.nodes())
+            for line in failed_update.lag_warnings(self.deployment, nodes):
                 terminal.print_message(line)
 
 
