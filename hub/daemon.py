@@ -18,7 +18,7 @@ import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import aclosing, contextmanager, suppress
+from contextlib import aclosing, closing, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -119,9 +119,11 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leader: LeaderContex
         writer.state.relay = RelayAddress(host=udp.host, port=udp.port) if udp else None
         require_plausible_clock(writer.state, time.time())
         storage.load_history(writer.history, settings.state, time.time(), log)
-        # Exclude long-lived objects from garbage collection, which delays every response.
-        gc.freeze()
-        await _serve(settings, writer, stop, leader)
+        with closing(writer.series):
+            await writer.series.open(settings.metrics_retention, settings.metrics_max_size)
+            # Exclude long-lived objects from garbage collection, which delays every response.
+            gc.freeze()
+            await _serve(settings, writer, stop, leader)
         await writer.flush()
         return writer.replaced.is_set()
 
@@ -214,6 +216,7 @@ async def _serve(
                 _announce_mdns(writer, settings),
                 alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
+                writer.series.run(log),
                 api.blobs.prepare_deltas(),
                 api.blobs.maintenance.run(log),
                 link.run(),

@@ -72,6 +72,7 @@ from hub.api.openapi import (
 from hub.api.permissions import Access
 from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON_MEDIA_TYPE
+from hub.api.series_routes import SeriesRoutes
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions
 from hub.fleet.document_cache import CachedDocument
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
@@ -146,6 +147,7 @@ class Api:
         self.certificates = CertificateRoutes(writer)
         self.audit = AuditRoutes(writer.database)
         self.blobs = BlobRoutes(writer)
+        self.series = SeriesRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
             exception_handlers={
@@ -713,6 +715,7 @@ ROUTE_GROUPS = (
     DashboardLinkRoutes,
     MetricsRoutes,
     RemoteCallRoutes,
+    SeriesRoutes,
 )
 """The classes with handlers. `Api` has an instance of each of the others as an attribute."""
 

@@ -49,6 +49,7 @@ from hub.keys import identity, links
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
 from hub.rollouts import health_reports, manager, outcomes, secret_rotation
+from hub.series.service import SeriesService
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch
@@ -107,6 +108,7 @@ class StateWriter:
         self._issuer = CertificateIssuer(identity=hub_keys, lifetime=certificate_for)
         self._recovery = LostDocumentRecovery(self.queue, self.changes, self.emit_event)
         self.history = MetricsHistory()
+        self.series = SeriesService(hub_keys.folder, lambda: self.state, clock)
         self.traffic = MqttTraffic(since=clock())
         self._handler = MessageHandler(
             counters=self.backlog.counters, history=self.history, traffic=self.traffic
@@ -499,6 +501,8 @@ class StateWriter:
     def _apply_effects(self, effects: MessageEffects) -> None:
         if effects.node:
             self.queue.publish(effects.node)
+        if effects.series_batch and (reason := self.series.receive(*effects.series_batch)):
+            self.backlog.counters[f"telemetry: {reason}"] += 1
         if effects.connected:
             self.queue.queue_reconnected_device(effects.connected)
         if effects.needs_fleet_publish:
