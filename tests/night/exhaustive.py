@@ -244,9 +244,9 @@ EXHAUSTIVE_PARTS = {
         "network policy, site gateways, the hub proxy and IPv6",
         integration(
             "networking compose_networks site_dns two_sites hub_proxy ipv6_fleet ipv6_ports "
-            "discovery"
+            "discovery readings_uplink"
         ),
-        (*NETWORK, "hub/relay", "node/uplink"),
+        (*NETWORK, "hub/relay", "node/uplink", "node/readings"),
     ),
     "floating-address": Part(
         20,
