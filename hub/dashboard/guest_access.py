@@ -81,6 +81,7 @@ class SharedDashboardApp:
                 home = links.share_link_home_path(link)
                 problem = f"this dashboard link only gives access to {home}"
                 raise RequestError(HTTPStatus.FORBIDDEN, "not-shown", problem)
+            request.state.operator = link.key
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 

@@ -36,15 +36,19 @@ QUERY_MAX_CHARS = 1024
 """Maximum length of a dashboard URL's query string; longer than the search field allows."""
 CACHED_PAGES_MAX = 16
 """Maximum number of rendered pages in the cache. Opening one page can add three entries."""
+METRICS_PLACEHOLDER = "<!-- metrics -->"
+"""Marks the place of the metrics section in a template."""
 NO_PROXY_BUFFERING_HEADERS = {"X-Accel-Buffering": "no"}
 """Stops a reverse proxy from buffering the event stream."""
 
 AuthDecorator = Callable[[Endpoint], Endpoint]
-"""Wraps an endpoint in an access check that sets ``request.state.is_authorised``."""
+"""Adds an access check that sets ``request.state.is_authorised`` and ``operator``."""
 
 
 PageRenderer = Callable[[str, str, Any, float], RenderedPage | None]
 """A function that renders a page from its path, query string, fleet snapshot and the time."""
+MetricsLoader = Callable[[str, str, Any, str], Awaitable[str]]
+"""Returns a page's metrics section, from its path, query, snapshot and the operator's key."""
 SnapshotT = TypeVar("SnapshotT")
 
 
@@ -95,7 +99,9 @@ class Dashboard:
         build: Callable[[], Awaitable[object]],
         poll: LongPoller,
         clock: Callable[[], float],
+        load_metrics: MetricsLoader | None = None,
     ) -> None:
+        self._load_metrics = load_metrics
         self._render = render
         self._snapshots = SnapshotCache(poll.changes, build)
         self._clock = clock
@@ -125,7 +131,12 @@ class Dashboard:
         page = await self._cached_page(path, query)
         if page is None:
             raise _not_found(path)
-        return Response(page.page, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
+        html = page.page
+        if self._load_metrics and METRICS_PLACEHOLDER in html:
+            operator = request.state.operator
+            section = await self._load_metrics(path, query, self._pages_snapshot, operator)
+            html = html.replace(METRICS_PLACEHOLDER, section)
+        return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
     async def stream_live_updates(self, request: Request) -> Response:
         """Stream a page's updates for as long as the browser is connected."""

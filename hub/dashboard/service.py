@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from hub.api.routes import RATE_LIMIT, Api, ApiInfo
 from hub.dashboard import certificate
+from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
@@ -26,7 +27,9 @@ class DashboardService:
         """Add the dashboard's routes to the API."""
         self._writer = writer
         self._info = info
-        self._dashboard = Dashboard(render_page, self._take_snapshot, api.poll, writer.clock)
+        self._dashboard = Dashboard(
+            render_page, self._take_snapshot, api.poll, writer.clock, ChartLoader(writer).load
+        )
         api.app.router.routes += self._dashboard.routes(api.require_session)
 
     async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:

@@ -14,6 +14,7 @@ from playwright.sync_api import expect
 
 from edge.model import ReplicaPlace
 from tests.support import browser, fake_devices, labs, manual_node
+from tests.support.chart_fleet import chart_fleet
 from tests.support.labs import Lab, wait
 
 TILLS = """
@@ -186,3 +187,18 @@ def test_takes_screenshots(fleet):
                 page.screenshot(path=file, full_page=size == "desk")
                 page.context.close()
         assert visitor.wrong == []
+
+
+@pytest.mark.long
+def test_takes_screenshots_of_charts(tmp_path):
+    folder = Path(os.environ.get("TUTTI_PICTURES") or tmp_path)
+    with chart_fleet(tmp_path) as rooms:
+        rooms.add_cold_rooms()
+        size = {"width": 1200, "height": 570}
+        for theme in ("light", "dark"):
+            options = {"color_scheme": theme, "device_scale_factor": 1.5}
+            page = rooms.session.look("/deployments/cold", size, **options)
+            expect(page.locator("#live")).to_contain_text("Live")
+            expect(page.locator(".legend .status.warning")).to_have_count(1)
+            page.screenshot(path=folder / f"charts-desk-{theme}.png")
+        assert rooms.session.wrong == []

@@ -8,7 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -104,11 +104,20 @@ def visitor(lab: Lab, machine: str = "") -> Iterator[DashboardSession]:
     prefix = []
     if machine:
         prefix = ["nsenter", f"--net={lab.layout.machine(machine).namespace_path}"]
+    with open_dashboard(lab.folder, lab.environment, prefix) as session:
+        yield session
+
+
+@contextmanager
+def open_dashboard(
+    folder: Path, environment: Mapping[str, str], prefix: Sequence[str] = ()
+) -> Iterator[DashboardSession]:
+    """Run `edgectl dashboard` and log a browser in, both through the command ``prefix``."""
     words = [sys.executable, "-m", programs.EDGECTL, "dashboard", "--no-browser"]
     serving = subprocess.Popen(
-        [*prefix, *words], env=lab.environment, stdout=subprocess.PIPE, text=True
+        [*prefix, *words], env=environment, stdout=subprocess.PIPE, text=True
     )
-    with serving, terminating(serving), started(lab.folder, prefix) as browser:
+    with serving, terminating(serving), started(folder, prefix) as browser:
         assert serving.stdout
         link = serving.stdout.readline().strip()
         session = DashboardSession(browser, link.partition("/enter/")[0], None)

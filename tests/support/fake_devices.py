@@ -124,6 +124,8 @@ class FakeDevice:
                 if isinstance(event, MqttMessage) and event.payload:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
+                    if event.topic == topics.stored(fleet, node):
+                        continue
                     for data in envelope.unbundle(event.payload):
                         self.receive(data)
                 if isinstance(event, MqttMessage | Connected):
@@ -140,6 +142,13 @@ class FakeDevice:
         assert self._broker is not None
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
         await self._broker.publish(messages.topic(fleet, node, leaf), payload)
+
+    async def send_series(self, payload: bytes) -> None:
+        """Publish a batch of application metrics; `received` counts the answers."""
+        assert self._broker is not None
+        fleet, node = FleetName(self.join.fleet), NodeName(self.name)
+        await self._broker.subscribe(topics.stored(fleet, node))
+        await self._broker.publish(topics.telemetry_series(fleet, node), payload)
 
     async def publish_offline(self) -> None:
         """Publish an offline status, so that the hub need not wait for a timeout."""
@@ -221,8 +230,11 @@ class FakeDeviceRunner:
     def report(self, *names: str) -> None:
         """Make the devices publish a report."""
         for name in names:
-            coroutine = self.puppets[name].report()
-            asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(PATIENCE)
+            self.complete(self.puppets[name].report())
+
+    def complete(self, act: Coroutine[Any, Any, None]) -> None:
+        """Run a coroutine and wait for it."""
+        asyncio.run_coroutine_threadsafe(act, self._loop).result(PATIENCE)
 
     def perform(self, act: Coroutine[Any, Any, None]) -> None:
         """Run a coroutine in the background until the runner stops."""
@@ -232,8 +244,7 @@ class FakeDeviceRunner:
     def lose(self, *names: str) -> None:
         """Take the devices offline cleanly."""
         for name in names:
-            coroutine = self.puppets[name].publish_offline()
-            asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(PATIENCE)
+            self.complete(self.puppets[name].publish_offline())
             self._tasks.pop(name).cancel()
 
     def leave(self) -> None:

@@ -1,4 +1,4 @@
-"""The filters in a page's URL query: search text, states and page number.
+"""The filters in a page's URL query: search text, states, page number and time range.
 
 All view state is in the URL, so a view can be shared. Invalid values are ignored.
 """
@@ -10,6 +10,8 @@ from urllib.parse import parse_qs, urlencode
 
 from msgspec import Struct
 from msgspec.structs import replace
+
+from hub.dashboard.parts.chart_axes import DEFAULT_RANGE, RANGES
 
 PAGE_SIZE = 100
 """Rows of a list on one page."""
@@ -43,6 +45,12 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     """Show events older than this ID; 0 shows the newest."""
     after: int | None = None
     """For live updates, the ID of the newest event on the page (0 if the page has no events)."""
+    range: str = DEFAULT_RANGE
+    until: int = 0
+    """The time at which the charts end; 0 follows the clock."""
+    series: str = ""
+    """The text in the search field of the charts."""
+    series_page: int = 1
 
     @property
     def search_terms(self) -> tuple[str, ...]:
@@ -84,6 +92,10 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         fields += [("device", each) for each in self.devices]
         fields += [("before", str(self.before))] if self.before else []
         fields += [("after", str(self.after))] if self.after is not None else []
+        fields += [("range", self.range)] if self.range != DEFAULT_RANGE else []
+        fields += [("until", str(self.until))] if self.until else []
+        fields += [("series", self.series)] if self.series else []
+        fields += [("series_page", str(self.series_page))] if self.series_page > 1 else []
         return f"?{urlencode(fields)}" if fields else ""
 
 
@@ -107,4 +119,8 @@ def parse_page_filters(query: str) -> PageFilters:
         devices=tuple(dict.fromkeys(fields.get("device", []))),
         before=_number(fields, "before") or 0,
         after=_number(fields, "after"),
+        range=next((each for each in fields.get("range", []) if each in RANGES), DEFAULT_RANGE),
+        until=_number(fields, "until") or 0,
+        series=fields.get("series", [""])[-1][:SEARCH_TEXT_MAX].strip(),
+        series_page=_number(fields, "series_page") or 1,
     )

@@ -1,4 +1,4 @@
-"""The dashboard's device page: replicas, connectivity, metrics, commands and hardware."""
+"""The dashboard's device page: replicas, connectivity, commands and hardware."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -14,9 +14,8 @@ from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, strip_site_prefix
 from hub.dashboard.model.replicas import REPLICA_LABELS, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.parts import attention, charts, event_log
+from hub.dashboard.parts import attention, event_log
 from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
-from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.event_log import DeviceLogEntry
 from hub.dashboard.parts.recoveries import format_seconds
 from hub.dashboard.parts.times import TimeFormatter
@@ -65,7 +64,6 @@ class NodePage(Struct, frozen=True, kw_only=True):
     """Alerts and maintenance notices for the device."""
     replicas: Sequence[DeviceReplica]
     events: Sequence[DeviceLogEntry]
-    charts: Sequence[Chart]
     steps: Sequence[SuggestedAction]
     facts: Sequence[tuple[str, str]]
     fingerprint: str
@@ -78,7 +76,6 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         return None
     view = snapshot.rollouts.fleet
     row = rows.node_row(view, view.statuses[NodeName(name)])
-    drawn = charts.device_charts(snapshot.extras.metrics, name, clock.now)
     return NodePage(
         device=device,
         title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
@@ -87,7 +84,6 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
-        charts=drawn if any("L" in each.line for each in drawn) else (),
         steps=tuple(_steps(device, row)),
         facts=tuple(_facts(row, device, clock)),
         fingerprint=format_fingerprint(row.id),

@@ -1,117 +1,150 @@
-"""A device's metrics of the last day as small SVG charts that need no script."""
+"""Draws time series as an SVG chart with axes, limits and a legend. Only hover needs a script."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from statistics import median
 
+import msgspec
 from msgspec import Struct
 
-from edge.api.telemetry import Point
-from edge.units import DAY, KIB, MIB
-from hub.telemetry.cost import RX_BYTES_METRIC, TX_BYTES_METRIC
-from hub.telemetry.history import MetricsHistory
+from edge.api.series import SeriesLimit
+from edge.telemetry.series import SeriesPoint
+from hub.dashboard.parts.chart_axes import TimeAxis, ValueAxis, fit_value_axis
 
-WIDTH = 288
-HEIGHT = 40
-CPU_METRIC = "cpu_percent"
-MEMORY_METRIC = "mem_used_bytes"
-TEMPERATURE_METRIC = "temp_c"
-LINE_BREAK_SECONDS = 900.0
-LINE_BREAK_INTERVALS = 3
-"""A chart shows a gap where samples are over 900 s and over 3 median intervals apart."""
-PERCENT_AXIS_MAX = 100.0
-CELSIUS_AXIS_MAX = 100.0
-"""Degrees at the top of the temperature chart; boards throttle well below it."""
+LABEL_HEIGHT_PERCENT = 8
+WHOLE_NUMBERS_FROM = 1e5
+EXPONENTS_FROM = 1e12
+
+
+class ChartSeries(Struct, frozen=True, kw_only=True):
+    """A series to draw."""
+
+    name: str
+    source: str = ""
+    points: Sequence[SeriesPoint]
+    gap: float
+    """The line breaks after this many seconds without a point."""
+    value: float | None
+    """The current value, or None if it is stale."""
+    limits: Sequence[SeriesLimit] = ()
+    state: str = ""
+    is_alerting: bool = False
+
+
+class ChartLine(Struct, frozen=True, kw_only=True):
+    """A series as SVG paths in a box of 100 by 100, and its values for the legend."""
+
+    series: ChartSeries
+    line: str
+    band: str
+    ends: str
+    """A dot on each side of a gap, which also makes a single point visible."""
+    values: Sequence[str]
+    """The current value, and the minimum and maximum in the chart's period."""
+    hover: str
+    """JSON for charts.js, with one array for each point."""
 
 
 class Chart(Struct, frozen=True, kw_only=True):
-    """A chart of one device metric, as SVG paths for an image of `WIDTH` by `HEIGHT`."""
+    """The chart of one metric."""
 
     name: str
-    newest: str
-    lowest: str
-    highest: str
-    line: str
-    band: str
+    subtitle: str
+    lines: Sequence[ChartLine]
+    ticks: Sequence[tuple[float, str]]
+    limits: Sequence[tuple[float, str]]
+
+    @property
+    def is_empty(self) -> bool:
+        return not any(each.line for each in self.lines)
 
 
-def device_charts(history: MetricsHistory | None, node: str, now: float) -> tuple[Chart, ...]:
-    """Return a chart for each metric that the device has reported."""
-    if history is None:
-        return ()
-    series = history.points_of_last_day(
-        node, (CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC, RX_BYTES_METRIC, TX_BYTES_METRIC)
+def draw_chart(
+    name: str,
+    subtitle: str,
+    series: Sequence[ChartSeries],
+    times: TimeAxis,
+    include: Sequence[float] = (),
+) -> Chart:
+    """Draw a chart whose value axis covers the points, the limits and ``include``."""
+    visible = [
+        [point for point in each.points if times.since - point.seconds < point.at < times.until]
+        for each in series
+    ]
+    limits = dict(_limit_labels(series))
+    extremes = [value for points in visible for e in points for value in (e.low, e.high)]
+    axis = fit_value_axis([*extremes, *limits, *include])
+    pairs = zip(series, visible, strict=True)
+    return Chart(
+        name=name,
+        subtitle=subtitle,
+        lines=[_draw_line(each, points, times, axis) for each, points in pairs],
+        ticks=tuple(axis.ticks()) if extremes else (),
+        limits=tuple(_place_limits(limits, axis)) if extremes else (),
     )
-    day = {key: [e for e in row if now - e.at <= DAY] for key, row in series.items()}
-    traffic = _sum(_rates(day[RX_BYTES_METRIC]), _rates(day[TX_BYTES_METRIC]))
-    memory = history.latest(node).get("mem_total_bytes", 0.0)
-    drawn = (
-        _chart("CPU", day[CPU_METRIC], now, "{:.0f} %".format, PERCENT_AXIS_MAX),
-        _chart("Memory", day[MEMORY_METRIC], now, lambda used: f"{used / MIB:,.0f} MiB", memory),
-        _chart("Temperature", day[TEMPERATURE_METRIC], now, "{:.0f} °C".format, CELSIUS_AXIS_MAX),
-        _chart("Network", traffic, now, _speed),
-    )
-    return tuple(each for each in drawn if each is not None)
 
 
-def _chart(
-    name: str, samples: Sequence[Point], now: float, label: Callable[[float], str], top: float = 0.0
-) -> Chart | None:
-    """Return a chart scaled from 0 to ``top``, or to its highest value."""
-    if not samples:
-        return None
-    low = min(e.low for e in samples)
-    high = max(e.high for e in samples)
-    scale = max(top, high) or 1.0
+def format_value(value: float | None) -> str:
+    """Format a value with six significant digits, or all the digits of a large counter."""
+    if value is None:
+        return "\N{EN DASH}"
+    is_large = WHOLE_NUMBERS_FROM <= abs(value) < EXPONENTS_FROM
+    return f"{value:,.0f}" if is_large else f"{value:z,.6g}"
 
-    def point(at: float, value: float) -> str:
-        x = WIDTH * (1 - (now - at) / DAY)
-        return f"{x:.1f} {HEIGHT * (1 - min(max(value, 0.0) / scale, 1.0)):.1f}"
+
+def _limit_labels(series: Sequence[ChartSeries]) -> Iterator[tuple[float, str]]:
+    for limit in (limit for each in series for limit in each.limits):
+        for side, value in (("above", limit.above), ("below", limit.below)):
+            if value is not None:
+                yield value, f"{limit.rule}: {side} {format_value(value)}"
+
+
+def _place_limits(limits: dict[float, str], axis: ValueAxis) -> Iterator[tuple[float, str]]:
+    """Yield each limit's position, and its label unless that would cover the one above."""
+    free_from = 0.0
+    for value in sorted(limits, reverse=True):
+        position = round(axis.position(value), 2)
+        has_room = position >= free_from
+        if has_room:
+            free_from = position + LABEL_HEIGHT_PERCENT
+        yield position, limits[value] if has_room else ""
+
+
+def _draw_line(
+    series: ChartSeries, points: Sequence[SeriesPoint], times: TimeAxis, axis: ValueAxis
+) -> ChartLine:
+    def locate(point: SeriesPoint, value: float) -> str:
+        return f"{times.position(point.at + point.seconds / 2):.2f} {axis.position(value):.1f}"
 
     line = []
     band = []
-    for part in _segments(samples):
-        tops = [point(each.at, each.high) for each in part]
-        bottoms = [point(each.at, each.low) for each in reversed(part)]
-        line.append("M" + "L".join(point(each.at, each.last) for each in part))
-        band.append("M" + "L".join((*tops, *bottoms)) + "Z")
-    return Chart(
-        name=name,
-        newest=label(samples[-1].last),
-        lowest=label(low),
-        highest=label(high),
+    ends = []
+    for segment in _split_at_gaps(points, series.gap):
+        middle = [locate(each, each.last) for each in segment]
+        top = [locate(each, each.high) for each in segment]
+        bottom = [locate(each, each.low) for each in reversed(segment)]
+        line.append("M" + "L".join(middle))
+        band.append("M" + "L".join((*top, *bottom)) + "Z")
+        ends.append(f"M{middle[-1]}h0")
+        if segment[0].at > times.since:
+            ends.append(f"M{middle[0]}h0")
+    low = min((each.low for each in points), default=None)
+    high = max((each.high for each in points), default=None)
+    hover = [(*e[:-1], int(e.is_approximate), round(axis.position(e.last), 1)) for e in points]
+    return ChartLine(
+        series=series,
         line="".join(line),
         band="".join(band),
+        ends="".join(ends),
+        values=[format_value(each) for each in (series.value, low, high)],
+        hover=msgspec.json.encode(hover).decode(),
     )
 
 
-def _segments(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
-    """Split a metric's samples at each gap in time, and yield the continuous parts."""
-    steps = [after.at - before.at for before, after in pairwise(samples)]
-    gap = max(LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS * median(steps or [0.0]))
+def _split_at_gaps(points: Sequence[SeriesPoint], gap: float) -> Iterator[Sequence[SeriesPoint]]:
     begin = 0
-    for i, (before, after) in enumerate(pairwise(samples), start=1):
-        if after.at - before.at > gap:
-            yield samples[begin:i]
-            begin = i
-    yield samples[begin:]
-
-
-def _rates(counter: Sequence[Point]) -> dict[float, float]:
-    """Return a counter's rate at each time, allowing for resets to 0."""
-    return {
-        after.at: (increase if increase >= 0 else after.last) / (after.at - before.at)
-        for before, after in pairwise(counter)
-        if after.at > before.at
-        for increase in [after.last - before.last]
-    }
-
-
-def _sum(first: dict[float, float], second: dict[float, float]) -> list[Point]:
-    times = sorted(first.keys() | second.keys())
-    sums = {at: first.get(at, 0.0) + second.get(at, 0.0) for at in times}
-    return [Point(at=at, low=e, last=e, high=e) for at, e in sums.items()]
-
-
-def _speed(value: float) -> str:
-    return f"{value / KIB:.1f} KiB/s" if value < MIB else f"{value / MIB:.1f} MiB/s"
+    for index, (before, after) in enumerate(pairwise(points), start=1):
+        if after.at - (before.at + before.seconds) >= gap:
+            yield points[begin:index]
+            begin = index
+    if points:
+        yield points[begin:]

@@ -1,6 +1,6 @@
 """Formats times and durations for the dashboard, in the hub's time zone."""
 
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 from msgspec import Struct
 
@@ -15,6 +15,26 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
 
     now: float
     zone: tzinfo = UTC
+
+    @property
+    def utc_offset(self) -> int:
+        """Return the seconds by which the hub's time zone is ahead of UTC."""
+        offset = self._local(self.now).utcoffset()
+        return int(offset.total_seconds()) if offset else 0
+
+    @property
+    def zone_name(self) -> str:
+        """Return ``UTC`` or a name like ``UTC+05:30``; abbreviations are ambiguous."""
+        return str(timezone(timedelta(seconds=self.utc_offset)))
+
+    def date_and_time(self, at: float) -> str:
+        """Format a Unix time as ``2 Dec, 14:02``."""
+        return f"{self.short_date(at)}, {self._local(at):%H:%M}"
+
+    def axis_label(self, at: float) -> str:
+        """Format a Unix time as ``14:02``, or as ``2 Dec`` at midnight."""
+        local = self._local(at)
+        return f"{local:%H:%M}" if local.hour or local.minute else f"{local.day} {local:%b}"
 
     def iso(self, at: float) -> str:
         """Return a time in ISO 8601 format, in the hub's time zone."""

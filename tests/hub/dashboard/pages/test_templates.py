@@ -13,8 +13,9 @@ from jinja2 import Environment, nodes
 
 from edge.api.hub import HubRow
 from hub.dashboard.model.deployments import DeploymentSummary
-from hub.dashboard.pages import deployment, enrol, events, fleet, node, router, site
+from hub.dashboard.pages import deployment, enrol, events, fleet, metrics, node, router, site
 from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.headline import WarningBanner
 from hub.dashboard.parts.times import TimeFormatter
 
@@ -25,6 +26,7 @@ PAGE_TYPES = {
     "events": events.EventsPage,
     "fleet": fleet.FleetPage,
     "layout": None,
+    "metrics": metrics.MetricsSelection,
     "node": node.NodePage,
     "not_found": None,
     "site": site.SitePage,
@@ -32,6 +34,7 @@ PAGE_TYPES = {
 }
 SHARED_TYPES = {
     "changing": Sequence[DeploymentSummary],
+    "charts": Sequence[Chart],
     "clock": TimeFormatter,
     "filters": PageFilters,
     "hubs": Sequence[HubRow],

@@ -1,52 +1,52 @@
-from edge.units import DAY
-from hub.dashboard.parts import charts
-from hub.dashboard.parts.charts import Chart
-from hub.telemetry.history import MetricsHistory
-from tests.support.metric_samples import metrics_message
+import re
 
-NOW = 500_000 * 3600.0
-STEP = 300.0
+import pytest
 
+from edge.api.series import SeriesLimit
+from edge.telemetry.series import SeriesPoint
+from hub.dashboard.parts.chart_axes import RANGES, TimeAxis
+from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 
-def charts_for(*readings: dict[str, float], ago: float = 0.0) -> tuple[Chart, ...]:
-    """Return the charts of a device that reported every five minutes until ``ago`` seconds ago."""
-    history = MetricsHistory()
-    for number, values in enumerate(reversed(readings)):
-        at = NOW - ago - STEP * number
-        history.record("n1", metrics_message(values, at), NOW)
-    return charts.device_charts(history, "n1", NOW)
+TIMES = TimeAxis(RANGES["1h"], 3600)
 
 
-def newest_values(*readings: dict[str, float]) -> dict[str, str]:
-    """Return each chart's newest value, by name."""
-    return {each.name: each.newest for each in charts_for(*readings)}
+def draw(*points: SeriesPoint, limits: tuple[SeriesLimit, ...] = ()) -> Chart:
+    series = ChartSeries(name="a", points=points, gap=900, value=None, limits=limits)
+    return draw_chart("temp_c", "", [series], TIMES)
 
 
-def test_charts_only_reported_metrics() -> None:
-    assert newest_values({"cpu_percent": 1.0}, {"cpu_percent": 12.4, "mem_used_bytes": 2**30}) == {
-        "CPU": "12 %",
-        "Memory": "1,024 MiB",
-    }
-    assert charts.device_charts(None, "n1", NOW) == ()
-    assert charts_for() == ()
+@pytest.mark.parametrize(
+    ("low", "high"),
+    [
+        (0, 0),
+        (-18, -18),
+        (0.0004, 0.0005),
+        (1e6, 1e6 + 0.1),
+        (-5e-324, 5e-324),
+        (1.7e308, 1.7e308),
+        (-1.7e308, 1.7e308),
+    ],
+)
+def test_any_values_fit_an_axis_with_distinct_labels(low: float, high: float) -> None:
+    chart = draw(SeriesPoint(0, 60, low, low, high))
+    numbers = re.findall(r"[^MLZ ]+", chart.lines[0].band)
+    assert all(0 <= float(each) <= 100 for each in numbers)
+    assert 2 <= len({label for _, label in chart.ticks}) == len(chart.ticks) <= 8
 
 
-def test_network_chart_sums_both_directions_across_counter_resets() -> None:
-    before = {"net_rx_bytes": 0.0, "net_tx_bytes": 5e9}
-    after = {"net_rx_bytes": 300 * 1024.0, "net_tx_bytes": 300 * 1024.0}
-    assert newest_values(before, after) == {"Network": "2.0 KiB/s"}
+@pytest.mark.parametrize(("silence", "segments"), [(840, 1), (900, 2)])
+def test_line_and_band_break_once_the_value_is_stale(silence: int, segments: int) -> None:
+    (line,) = draw(SeriesPoint(0, 60, 1, 1, 1), SeriesPoint(60 + silence, 60, 1, 1, 1)).lines
+    assert line.line.count("M") == line.band.count("M") == segments
 
 
-def test_line_breaks_at_a_gap_in_the_data() -> None:
-    history = MetricsHistory()
-    for ago in (DAY / 2, DAY / 2 - STEP, 2 * STEP, STEP):
-        history.record("n1", metrics_message({"temp_c": 40.0}, NOW - ago), NOW)
-    (chart,) = charts.device_charts(history, "n1", NOW)
-    assert chart.line.count("M") == 2
-    assert chart.line.startswith("M144.0 ")
+def test_points_outside_the_period_are_left_out() -> None:
+    assert draw(SeriesPoint(-60, 60, 1, 1, 1), SeriesPoint(3600, 60, 1, 1, 1)).is_empty
+    assert not draw(SeriesPoint(-60, 600, 1, 1, 1)).is_empty
 
 
-def test_out_of_range_values_stay_inside_the_chart() -> None:
-    (chart,) = charts_for({"cpu_percent": -5.0}, {"cpu_percent": 250.0})
-    numbers = chart.line.removeprefix("M").replace("L", " ").split()
-    assert all(0 <= float(each) <= charts.WIDTH for each in numbers)
+def test_limits_lie_on_the_axis_and_their_labels_do_not_overlap() -> None:
+    limits = (SeriesLimit(rule="a", above=50, below=0), SeriesLimit(rule="b", above=49))
+    chart = draw(SeriesPoint(0, 60, 20, 20, 20), limits=limits)
+    assert [bool(label) for _, label in chart.limits] == [True, False, True]
+    assert (chart.limits[-1][0], "0") in chart.ticks

@@ -1,0 +1,103 @@
+// Hover and refresh for the charts, which the hub draws. Uses `$` and `$$` of tutti.js.
+
+const CHART_REFRESH_INTERVAL = 30_000;
+const SNAP_PIXELS = 8;
+const metrics = $("#metrics");
+let cursor; // the hovered chart's ID, and the fraction of its width
+
+// ---- hover: the legend shows the values at the cursor ------------------------
+
+function formatValue(value) { // as in parts/charts.py
+  const size = Math.abs(value);
+  if (size >= 1e12 || (size && size < 1e-4)) return Number(value.toPrecision(6)).toExponential();
+  return (value + 0).toLocaleString("en", size >= 1e5 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 6 });
+}
+
+function formatWindow({ at, seconds, isApproximate }, offset) {
+  const fields = (time) => new Date((time + offset) * 1000).toUTCString().split(" ");
+  const [, day, month, , start] = fields(at);
+  const end = seconds > 60 ? `–${fields(at + seconds)[4].slice(0, 5)}` : "";
+  return `${isApproximate ? "about " : ""}${Number(day)} ${month}, ${start.slice(0, 5)}${end}`;
+}
+
+function pointsOf(row) {
+  row.points ??= JSON.parse(row.dataset.points).map(([at, seconds, low, last, high, isApproximate, y]) =>
+    ({ at, seconds, low, last, high, isApproximate, y, middle: at + seconds / 2 }));
+  return row.points;
+}
+
+// Returns the point nearest to a time, or nothing if no point ends or starts within `reach` seconds.
+function nearestPoint(points, time, reach) {
+  const distance = (point) => Math.abs(point.middle - time);
+  return points.filter((each) => distance(each) <= each.seconds / 2 + reach).sort((a, b) => distance(a) - distance(b))[0];
+}
+
+function showCursor(next) {
+  cursor = next;
+  for (const cell of $$("[data-text]", metrics)) cell.textContent = cell.dataset.text;
+  for (const path of $$(".marker, .cursor", metrics)) path.removeAttribute("d");
+  const chart = cursor && document.getElementById(cursor.id);
+  if (!chart) return;
+  const since = Number(chart.dataset.since);
+  const length = chart.dataset.until - since;
+  const x = (time) => Math.min(Math.max((time - since) / length, 0), 1) * 100;
+  const rows = $$("[data-points]", chart);
+  const time = since + cursor.fraction * length;
+  const reach = SNAP_PIXELS / $(".plot", chart).clientWidth * length;
+  const chosen = nearestPoint(rows.flatMap(pointsOf), time, reach) ?? { at: time, middle: time };
+  const [timeCell, valueCell] = $$("thead [data-text]", chart);
+  timeCell.textContent = formatWindow(chosen, Number(chart.dataset.offset));
+  valueCell.textContent = "Last";
+  $(".cursor", chart).setAttribute("d", `M${x(chosen.middle)} 0v100`);
+  for (const row of rows) {
+    const point = nearestPoint(pointsOf(row), chosen.middle, row.dataset.gap / 2);
+    const values = point && [point.last, point.low, point.high].map(formatValue);
+    $$("td", row).forEach((cell, index) => { cell.textContent = values?.[index] ?? "–"; });
+    if (point) $(`.${row.className} .marker`, chart).setAttribute("d", `M${x(point.middle)} ${point.y}h0`);
+  }
+}
+
+function onChartPointer({ target, clientX }) {
+  const row = target.closest?.("[data-points]");
+  for (const line of $$(".series", metrics)) {
+    line.classList.toggle("faint", row?.closest(".chart") === line.closest(".chart") && !line.matches(`.${row.className}`));
+  }
+  const plot = target.closest?.(".plot");
+  if (!plot) return cursor && showCursor();
+  const box = plot.getBoundingClientRect();
+  showCursor({ id: plot.closest(".chart").id, fraction: Math.min(Math.max((clientX - box.left) / box.width, 0), 1) });
+}
+
+function onChartKey({ target, key }) {
+  const step = { ArrowLeft: -1 / 120, ArrowRight: 1 / 120 }[key];
+  if (!step || !target.matches(".plot")) return showCursor();
+  showCursor({ id: target.closest(".chart").id, fraction: Math.min(Math.max((cursor?.fraction ?? 1) + step, 0), 1) });
+}
+
+// ---- refresh: the URL holds the range and the page ---------------------------
+
+async function refreshCharts() {
+  if (document.hidden) return;
+  const html = await fetch(location.href, { signal: AbortSignal.timeout(CHART_REFRESH_INTERVAL) })
+    .then((response) => response.text()).catch(() => "");
+  const next = $("#metrics", new DOMParser().parseFromString(html, "text/html"));
+  metrics.classList.toggle("outdated", !next);
+  if (!next) return;
+  const focused = document.activeElement.id;
+  metrics.hidden = next.hidden;
+  [...next.children].forEach((part, index) => {
+    if (!part.isEqualNode(metrics.children[index])) metrics.children[index].replaceWith(part);
+  });
+  if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  // A pointer that was left on a wall display must not hide the current values for ever.
+  showCursor(document.documentElement.matches(".wall") ? undefined : cursor);
+}
+
+if (metrics) {
+  addEventListener("pointermove", onChartPointer);
+  addEventListener("pointerdown", onChartPointer);
+  addEventListener("pointercancel", () => showCursor()); // the finger scrolls the page
+  metrics.addEventListener("keydown", onChartKey);
+  document.addEventListener("visibilitychange", refreshCharts);
+  setInterval(refreshCharts, CHART_REFRESH_INTERVAL);
+}

@@ -1,0 +1,83 @@
+"""Who sees which charts, and what happens with odd URLs and a broken database."""
+
+import pytest
+
+from edge.documents import Scope
+from hub.api.routes import RATE_LIMIT, ApiInfo
+from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
+from hub.dashboard.service import DashboardService
+from hub.fleet.rate_limits import RateLimiter
+from hub.keys import links
+from tests.support import asgi, blob_hub, builders, offline_hub
+from tests.support.deploy_keys import key_list
+from tests.support.series_batches import NOW, encode_batch
+
+pytestmark = pytest.mark.long
+
+INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+
+
+@pytest.fixture
+def hub(tmp_path):
+    with blob_hub.blob_hub(tmp_path, builders.Device("n1")) as hub:
+        assert not hub.writer.series.receive("n1", encode_batch(name="brine_c"))
+        hub.run(hub.writer.series.commit())
+        yield hub
+        hub.writer.series.close()
+
+
+@pytest.fixture(autouse=True)
+def service(hub):
+    return DashboardService(hub.writer, hub.api, INFO)
+
+
+def get_page(hub, path, operator="operator"):
+    response = hub.ask("GET", path, authorization=hub.bearer(operator))
+    assert response.status == 200
+    return response.body.decode()
+
+
+def test_cached_charts_stay_within_each_operators_scope(hub):
+    here = builders.operator("here", scope=Scope(name="here", sites=("home",)))
+    away = builders.operator("away", scope=Scope(name="away", sites=("away",)))
+    operators = (builders.operator(), here, away)
+    assert not hub.submit(offline_hub.trust_for(hub.writer.identity, 2, operators=operators))
+    assert not hub.submit(key_list(), builders.ROOT)
+    for path in ("/wall", "/sites/home", "/nodes/n1"):
+        for name in ("operator", "away", "here", "viewer"):
+            assert ("brine_c" in get_page(hub, path, name)) is (name != "away")
+
+
+def test_wall_link_shows_the_chart(hub, service):
+    digest = links.hash_share_link_secret("secret")
+    key = builders.OPERATOR.public
+    link = links.ShareLink(
+        name="a", digest=digest, key=key, made_at=NOW, ends_at=NOW + 60, shows="wall"
+    )
+    stored = links.encode_share_links((link,))
+    hub.run(hub.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: stored))
+    dashboard = service._dashboard  # noqa: SLF001 - serving it needs a certificate
+    guests = SharedDashboardApp(hub.writer, dashboard, RateLimiter(RATE_LIMIT), float)
+    request = asgi.send_request(
+        guests.app, "GET", "/wall?range=7d", Cookie=f"{GUEST_COOKIE_NAME}=secret"
+    )
+    assert b"freezer" in hub.run(request).body
+
+
+def test_odd_parameters_still_give_a_chart(hub):
+    for query in (
+        "range=1y",
+        "until=-1",
+        "until=1&range=30d",
+        f"until={'9' * 15}",
+        "series_page=99",
+    ):
+        assert "freezer" in get_page(hub, f"/sites/home?{query}")
+
+
+def test_failed_query_is_shown_once_the_cache_expires(hub):
+    assert "freezer" in get_page(hub, "/wall")
+    hub.run(hub.writer.series.run_in_database(lambda db: db.execute("DROP TABLE points").close()))
+    assert "freezer" in get_page(hub, "/wall")
+    hub.writer.clock.now += 60
+    assert "no such table" in get_page(hub, "/wall")

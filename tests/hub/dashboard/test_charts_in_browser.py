@@ -1,0 +1,169 @@
+"""Charts in Chromium, served by a real hub. Each test leaves screenshots in its folder."""
+
+import json
+import math
+import time
+
+import pytest
+from playwright.sync_api import expect
+
+from edge.telemetry.messages import BUFFERED_TOPIC_SUFFIX
+from tests.support.browser import DESK, PHONE
+from tests.support.chart_fleet import DAY, WINDOW, chart_fleet
+
+pytestmark = pytest.mark.long
+
+UTC_OFFSET = 19_800
+NO_VALUES = ["\N{EN DASH}"] * 3
+ROWS = ".legend tbody tr"
+VALUES = ".legend tbody td"
+NAMES = ".legend bdi"
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    with chart_fleet(tmp_path_factory.mktemp("charts"), "IST-5:30") as running:
+        running.add_cold_rooms()
+        yield running
+
+
+@pytest.fixture
+def look(fleet, tmp_path):
+    """Open pages, which must fit their window and log no errors."""
+    pages = []
+
+    def open_page(path, size=DESK, **options):
+        pages.append(fleet.session.look(path, size, **options))
+        return pages[-1]
+
+    fleet.session.wrong.clear()
+    yield open_page
+    for number, page in enumerate(pages):
+        page.screenshot(path=tmp_path / f"{number}.png", full_page=True)
+        assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
+        page.context.close()
+    assert fleet.session.wrong == []
+
+
+def position(page, at):
+    """Return the position of a time in the page's only chart."""
+    since, until = (int(page.get_attribute(".chart", f"data-{e}")) for e in ("since", "until"))
+    width = page.locator(".plot").evaluate("plot => plot.clientWidth")
+    return {"x": width * (at - since) / (until - since), "y": 40}
+
+
+def control_timers(page):
+    page.clock.install()
+    page.reload()
+
+
+def test_no_data_and_then_one_point_without_a_reload(fleet, look):
+    fleet.deploy("new")
+    expect(look("/deployments/new").locator("#metrics .empty")).to_be_visible()
+    page = look("/deployments/new", timezone_id="America/Lima")
+    control_timers(page)
+    fleet.send("new/mqtt~north", {"": {0: 21.5}})
+    page.clock.fast_forward("01:00")
+    expect(page.locator(VALUES)).to_have_text(["21.5", "21", "22"])
+    expect(page.locator(".ends")).to_be_visible()
+    page.hover(".plot", position=position(page, fleet.newest))
+    hub_time = time.strftime("%H:%M", time.gmtime(fleet.newest + UTC_OFFSET))
+    expect(page.locator(".legend thead")).to_contain_text(hub_time)
+    expect(page.locator(".period")).to_contain_text("UTC+05:30")
+
+
+def test_time_range_works_without_scripts(look):
+    page = look("/deployments/cold", java_script_enabled=False)
+    page.click("#range-7d")
+    page.click("#earlier")
+    expect(page.locator(".no-data")).to_be_visible()
+    look(page.url)
+    page.click("#latest")
+    expect(page.locator("#range-7d")).to_have_attribute("aria-current", "true")
+    expect(page.locator(".limit")).to_have_count(2)
+
+
+def test_gap_breaks_the_line_and_has_no_values_for_mouse_or_finger(fleet, look):
+    fleet.deploy("gaps")
+    curve = {age: 3 if age < 100 else 6 for age in DAY if not 100 <= age < 160}
+    fleet.send("gaps/mqtt~north", {"cellar": curve})
+    desk = look("/deployments/gaps")
+    phone = look("/deployments/gaps", PHONE, has_touch=True, is_mobile=True)
+    assert desk.get_attribute(".plot .line", "d").count("M") == 2
+    for page, point_at in ((desk, desk.hover), (phone, phone.tap)):
+        for age, values in ((130, NO_VALUES), (200, ["6", "5.5", "6.5"])):
+            point_at(".plot", position=position(page, fleet.newest - age * WINDOW))
+            expect(page.locator(VALUES)).to_have_text(values)
+        point_at("h1")
+        expect(page.locator(VALUES)).to_have_text(["3", "2.5", "6.5"])
+    desk.press(".plot", "ArrowLeft")
+    expect(desk.locator(VALUES)).to_have_text(["3", "2.5", "3.5"])
+
+
+def test_100_sensors_are_paged_with_the_alert_first(fleet, look):
+    fleet.deploy("many")
+    levels = {f"freezer-{number}": -17 - number % 9 for number in range(1, 101)}
+    levels["freezer-77"] = -3
+    fleet.send("many/mqtt~south", {k: {2: v, 1: v - 1, 0: v} for k, v in levels.items()})
+    look("/deployments/many?range=1h", PHONE)
+    page = look("/deployments/many?range=1h")
+    names = page.locator(NAMES).all_inner_texts()
+    for number in range(2, 14):
+        page.click("#next-series")
+        page.wait_for_url(f"**series_page={number}#metrics")
+        names += page.locator(NAMES).all_inner_texts()
+    expect(page.locator("#next-series")).to_have_count(0)
+    assert names == ["freezer-77", *(each for each in levels if each != "freezer-77")]
+    page.fill("#series", "Freezer-10")
+    page.press("#series", "Enter")
+    expect(page.locator(NAMES)).to_have_text(["freezer-10", "freezer-100"])
+
+
+def test_updates_keep_the_range_page_hover_and_typed_text(fleet, look):
+    fleet.deploy("live")
+    fleet.send("live/mqtt~north", {f"room-{n}": {5: 10, 4: 11} for n in range(9)})
+    page = look("/deployments/live?range=1h&series_page=2")
+    control_timers(page)
+    page.fill("#series", "unfinished")
+    page.hover(".plot", position=position(page, fleet.newest - 4.5 * WINDOW))
+    fleet.send("live/mqtt~north", {"room-8": {0: 30}})
+    page.clock.fast_forward("01:00")
+    expect(page.locator(".scale")).to_contain_text("30")
+    expect(page.locator(NAMES)).to_have_text(["room-8"])
+    expect(page.locator(VALUES)).to_have_text(["10", "9.5", "10.5"])
+    expect(page.locator("#range-1h")).to_have_attribute("aria-current", "true")
+    expect(page.locator("#series:focus")).to_have_value("unfinished")
+
+
+def test_markup_in_a_sensor_name_is_text(fleet, look):
+    fleet.deploy("markup")
+    names = ['"></svg><img src=x onerror=alert(1)>', "<!-- metrics -->{{ 1 }}", "=1+1", "W" * 64]
+    fleet.send("markup/mqtt~north", {name: {0: len(name)} for name in names})
+    page = look("/deployments/markup", PHONE)
+    expect(page.locator(NAMES)).to_have_text(names)
+    page = look(page.url)
+    page.fill("#series", names[0])
+    page.press("#series", "Enter")
+    expect(page.locator(NAMES)).to_have_text(names[:1])
+    expect(page.locator("img")).to_have_count(0)
+
+
+def test_device_page_has_its_sensors_and_its_own_metrics(fleet, look):
+    for age in reversed(range(12)):
+        values = {"cpu_percent": 20 + 9 * math.sin(age), "mem_used_bytes": 4e8, "temp_c": 50 - age}
+        traffic = {"net_rx_bytes": 1e9 - age * 9e5, "net_tx_bytes": 1e9 - age**2 * 2e4}
+        payload = json.dumps({"at": fleet.newest - age * WINDOW, **values, **traffic}).encode()
+        device = fleet.devices.puppets["north-1"]
+        fleet.devices.complete(device.tell(BUFFERED_TOPIC_SUFFIX, payload))
+    page = look("/nodes/north-1?series=cold&range=1h")
+    expect(page.locator(".chart")).to_have_count(5)
+    expect(page.locator("#chart-1").locator(ROWS)).to_have_count(3)
+
+
+@pytest.mark.parametrize("theme", ["light", "dark"])
+def test_site_page_and_wall_display(look, theme):
+    site = look("/sites/south?series=cold", PHONE, color_scheme=theme)
+    expect(site.locator(NAMES)).to_have_text(["freezer-1", "fridge-1"])
+    wall = look("/wall", {"width": 1920, "height": 1080}, color_scheme=theme)
+    expect(wall.locator(ROWS)).to_have_count(5)
+    expect(wall.locator(".chart")).to_be_in_viewport(ratio=1)
