@@ -93,6 +93,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "lost": EventKind(
         "hub", "A restored hub could not recover the changes made since its backup from any device."
     ),
+    "metric-limit": EventKind("device", "An application metric went beyond an alert rule's limit."),
     "moved": EventKind(
         "device", "The device learned that a replica moved between two other devices at its site."
     ),

@@ -6,8 +6,7 @@
   however many devices they affect. Later ones start a new alert.
 - Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
   before then notifies nobody. Subjects that join later are announced together in an update.
-- A problem of `SENSOR_KINDS` joins an alert only before its notification, so none waits for an
-  update, and each is described in the summary.
+- An excursion joins an alert only before its notification, so that none waits for an update.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
@@ -196,7 +195,7 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
 
 
 def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
-    if kind in SENSOR_KINDS and alert.is_told:
+    if kind == "metric-limit" and alert.is_told:
         return False
     is_near = abs(now - alert.began_at) <= ALERT_GROUPING_WINDOW
     return alert.kind == kind and not alert.ended_at and is_near

@@ -21,11 +21,12 @@ from edge.health.problems import HUB_ALERTS
 from edge.health.replicas import restart_key
 from edge.health.rows import Credential
 from edge.text_utils import join_truncated
-from hub.alerts import detection, inputs, lifecycle, storage
+from hub.alerts import detection, finished_excursions, inputs, lifecycle, sensor_monitor, storage
 from hub.alerts.inputs import HourlyCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
+from hub.alerts.sensor_monitor import SensorMonitor
 from hub.api import health_rows, rollout_rows
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
@@ -49,6 +50,7 @@ STARTUP_KINDS = HUB_ALERTS | {
     "job-failed",
     "job-missed",
     "log-forwarding-failed",
+    "metric-limit",
 }
 """Alerts that do not mistake a device that has yet to reconnect for a failure."""
 VOLUME_KINDS = frozenset({"data-left-behind", "volume-vanished"})
@@ -78,6 +80,7 @@ class AlertEvaluator(Struct, kw_only=True):
     state: AlertState = field(default_factory=AlertState)
     reconnects: HourlyCounters = field(default_factory=HourlyCounters)
     restarts: HourlyCounters = field(default_factory=HourlyCounters)
+    sensors: SensorMonitor = field(default_factory=SensorMonitor)
     published: AlertList = field(default_factory=AlertList)
     """The alerts that were last published to API and MQTT clients."""
     has_unsaved_changes: bool = False
@@ -99,7 +102,10 @@ class AlertEvaluator(Struct, kw_only=True):
         with suppress(StoreError):  # an unreadable database must not stop the alert about it
             await self.writer.roll_back()
         now = self.writer.clock()
-        self.state = lifecycle.update_alerts(self.state, self._detect_problems(now), now)
+        rows = await self.sensors.complete_rows(self.writer, self._collect_rows(now))
+        state = lifecycle.update_alerts(self.state, self._detect_problems(rows), now)
+        alerts, notified = finished_excursions.report_excursions(state.alerts, rows)
+        self.state = structs.replace(state, alerts=alerts)
         if self.state.alerts != self.published:
             self._notify()
         # After a failed write, only another write shows whether the database works again.
@@ -107,14 +113,17 @@ class AlertEvaluator(Struct, kw_only=True):
             meta = {ALERTS_DB_KEY: storage.encode_alerts(self.published), **self.enqueue(())}
             await self.writer.database.commit(WriteBatch(meta=meta))
             self.has_unsaved_changes = False
+        if notified:
+            await sensor_monitor.mark_notified(self.writer, notified)
 
-    def _detect_problems(self, now: float) -> tuple[DetectedProblem, ...]:
+    def _detect_problems(self, rows: FleetRows) -> tuple[DetectedProblem, ...]:
         """Return the problems that the hub knows enough about, and keep other alerts open."""
         state = self.writer.state
-        rows = self._collect_rows(now)
+        now = rows.now
+        skipped = frozenset[str]() if self.sensors.has_results else lifecycle.SENSOR_KINDS
         problems = health.find_problems(rows)
         if is_ready_to_evaluate(state, now):
-            return tuple(detection.detect(problems, rows))
+            return (*self._sustain(skipped), *detection.detect(problems, rows))
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
         can_resolve = STARTUP_KINDS if has_reports else HUB_ALERTS
         can_start = STARTUP_KINDS | VOLUME_KINDS if has_reports else HUB_ALERTS
@@ -127,14 +136,17 @@ class AlertEvaluator(Struct, kw_only=True):
                 usable.append(problem)
             elif has_documents and problem.kind.alert in REFRESHED_KINDS:
                 usable.append(structs.replace(problem, can_start_alert=False))
-        unchecked = (
-            DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
-            for alert in self.state.alerts.open
-            if alert.kind not in can_resolve
-            for subject in alert.subjects
-        )
+        open_kinds = {alert.kind for alert in self.state.alerts.open}
+        unchecked = self._sustain(skipped | open_kinds.difference(can_resolve))
         # Of several problems with the same kind and subject, the last one counts.
         return (*unchecked, *detection.detect(usable, rows))
+
+    def _sustain(self, kinds: frozenset[str]) -> Iterator[DetectedProblem]:
+        """Keep the alerts open whose rules cannot run."""
+        for alert in self.state.alerts.open:
+            if alert.kind in kinds:
+                for subject in alert.subjects:
+                    yield DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
 
     def _notify(self) -> None:
         """Emit an event for each changed alert, and queue its notifications."""

@@ -72,7 +72,7 @@ class SeriesSender:
     def send_now(self) -> None:
         """Send the newest readings ahead of the schedule, if the bandwidth budget allows."""
         if self._budget.days_in_debt < URGENT_DEBT_DAYS_MAX:
-            self._sent_period = None
+            self._sent_period = -1  # unlike None, this also sends an empty batch
             # A short window closes soon, and is then sent once, with its final value.
             self._is_urgent = self._budget.schedule.window > MINUTE
 
@@ -86,6 +86,11 @@ class SeriesSender:
             if each.end <= now - self._close_delay or each.at > now + READING_LEAD_MAX
         )
         return sorted((each for each in closed if id(each) not in sent), key=lambda each: each.end)
+
+    def closed_until(self) -> int:
+        """Return the end of the newest closed window."""
+        window = self._budget.schedule.window
+        return int((self._store.clock.now() - self._close_delay) // window * window)
 
     def seconds_until_close(self) -> float:
         """Return the time until the next windows can close."""
@@ -235,7 +240,8 @@ class SeriesSender:
             has_more = has_backlog or batch is not packed[-1]
             batch_id = self._rng.randbytes(4).hex()
             every_s = every if every > batch.for_s > 0 else 0
-            named = replace(batch, id=batch_id, every_s=every_s, backlog=has_more)
+            until = 0 if has_more or upload.is_probe else self.closed_until()
+            named = replace(batch, id=batch_id, until=until, every_s=every_s, backlog=has_more)
             payloads.append(msgspec.json.encode(named))
             upload.sizes[batch_id] = len(payloads[-1])
         upload.timeout += sum(upload.sizes.values()) / SLOW_LINK_BYTES_PER_SECOND

@@ -12,6 +12,7 @@ from node.desired.agent import Agent
 from node.lazy_service import OptionalService
 from node.readings import posts
 from node.readings.clock import ClockSources
+from node.readings.local_alerts import LocalAlerts
 from node.readings.pipeline import ReadingPipeline, SeriesUplink
 from node.readings.recorder import TOO_MANY_BACKDATED, Reading
 from node.readings.schedule import SeriesBudget
@@ -50,10 +51,12 @@ class ReadingsService(OptionalService):
         self._pipeline = ReadingPipeline(store, budget, uplink, agent.problems, rng)
         self.recorder = self._pipeline.recorder
         self.sender = self._pipeline.sender
+        self._alerts = LocalAlerts(self._pipeline, agent.emit_event)
         self._agent = agent
         self._send_due = asyncio.Event()
         self._sources: dict[str, str] = {}
         uplink.on_stored = self._handle_answer
+        self._update_alerts()
 
     async def run(self) -> None:
         while True:
@@ -65,6 +68,7 @@ class ReadingsService(OptionalService):
     def wake(self) -> None:
         """Save here and not in `run`, which a stalled link can block."""
         self._pipeline.maintain()
+        self._update_alerts()
         self._send_due.set()
 
     def close(self) -> None:
@@ -94,6 +98,16 @@ class ReadingsService(OptionalService):
         if self.recorder.record(readings):
             for reading in readings:
                 self.recorder.record([reading])
+
+    def encode_alerts(self, workload: str) -> bytes:
+        return self._alerts.encode_active(self._find_source(workload))
+
+    def _update_alerts(self) -> None:
+        node = self._agent.device.name
+        watched = (each for each in self._agent.replicas() if each.workload.alerts)
+        self._alerts.update(
+            {sources.replica_source(e.slot, e.workload, node): e.workload for e in watched}
+        )
 
     def _find_source(self, workload: str) -> str:
         """Return a workload's source. The last one stays valid for a container that is stopping."""

@@ -41,6 +41,11 @@ class ErrorResponse(Struct, frozen=True):
 REQUEST_TOO_LARGE = ErrorResponse("the request is larger than 8 KiB", "413 Content Too Large")
 
 
+def json_response(body: bytes) -> bytes:
+    head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
+    return f"{head}Content-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode() + body
+
+
 def parse_body(data: bytes) -> bytes | ErrorResponse | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)

@@ -36,6 +36,7 @@ class PostRecorder(Protocol):
     """Records a workload's posts as time series; see `node.readings.service`."""
 
     def record_array(self, workload: str, body: bytes) -> ErrorResponse | None: ...
+    def encode_alerts(self, workload: str) -> bytes: ...
     def record_flat(self, workload: str, metrics: Mapping[str, float]) -> None: ...
 
 
@@ -106,6 +107,8 @@ class CustomMetricsServer(Struct):
             if not more:
                 return b""
             data += more
+        if self.load_recorder and data.startswith(b"GET /alerts "):
+            return custom_metrics.json_response(self.load_recorder().encode_alerts(name))
         if isinstance(body, ErrorResponse):
             return body.to_http_bytes
         if self.load_recorder and body.lstrip().startswith(b"["):

@@ -9,6 +9,7 @@ import pytest
 
 from edge import envelope, topics
 from edge.documents import schemas
+from edge.model.metrics import AlertRule
 from edge.telemetry.series import SeriesBatch, StoredBatches
 from node.readings.service import ReadingsService
 from node.settings import Settings
@@ -25,6 +26,30 @@ pytestmark = pytest.mark.long
 
 def receive(agent, *documents):
     assert agent.receive(envelope.bundle([builders.signed(each) for each in documents]))
+
+
+async def test_a_workload_reads_its_alerts_from_its_socket(tmp_path, monkeypatch):
+    site = long_lived_site(tmp_path)
+    settings = Settings(state=tmp_path / "n1", run=tmp_path)
+    folder = workload_folder(tmp_path / "sockets", "web/web")
+    workload = builders.workload(telemetry=True, alerts={"warm": AlertRule(metric="t", above=1.0)})
+    async with running(site.mosquitto()), linked(site) as link:
+        agent = link.agent
+        agent.ledger.me = N1.id
+        assignment = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
+        receive(agent, builders.deployment(workloads=(workload,)), assignment)
+        service = ReadingsService(agent, settings, link, BandwidthBudget(daily=3e6), time.monotonic)
+        endpoint = CustomMetricsServer(tmp_path / "sockets", lambda: service)
+        endpoint.open_workload_sockets()
+        async with serving(endpoint):
+            assert (await post(folder, '{"t": 2}')).startswith(OK)
+            monkeypatch.chdir(folder)
+            reader, writer = await asyncio.open_unix_connection("telemetry.sock")
+            writer.write(b"GET /alerts HTTP/1.1\r\n\r\n")
+            head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+            writer.close()
+    assert b" 200 " in head
+    assert [(each["rule"], each["peak"]) for each in json.loads(body)] == [("warm", 2)]
 
 
 async def test_posts_are_delivered_after_a_restart_without_their_deployment(tmp_path):

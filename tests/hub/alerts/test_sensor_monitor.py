@@ -1,0 +1,374 @@
+"""From batches of readings to notifications, with real databases."""
+
+import json
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack
+from datetime import datetime
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from edge.api.alerts import AlertRow
+from edge.ctl.fleet import overview
+from edge.model import DeviceProblem
+from edge.model.metrics import AlertRule
+from edge.telemetry.series import BatchSeries, SeriesBatch
+from hub.alerts import finished_excursions, storage
+from hub.alerts.loop import AlertEvaluator
+from hub.alerts.notifications import webhook_formats
+from hub.alerts.notifications.receivers import Webhook
+from hub.broker import messages
+from hub.fleet.devices import DevicePresence
+from tests.edge.health.test_views import api_rows, dashboard, doctor_findings
+from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier, write_config
+from tests.support import builders, offline_hub
+from tests.support.builders import NOW, Device, signed
+from tests.support.receivers import receiving
+
+pytestmark = pytest.mark.long
+
+N1 = Device("n1")
+N2 = Device("n2")
+SOURCE = "web/web~home"
+COLD = -18.0
+WARM = 7.0
+
+
+def at(minute: int) -> int:
+    return int(NOW // 60 + 1 + minute) * 60
+
+
+def curve(since: int, until: int, *warm: range) -> dict[int, float]:
+    return {m: WARM if any(m in each for each in warm) else COLD for m in range(since, until)}
+
+
+class ColdRoom:
+    """A hub with one site. Times are minutes after the start."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.clock = offline_hub.Clock(at(0))
+        self.stack = AsyncExitStack()
+        self.version = 0
+        self.reports = 0
+
+    async def restart(self) -> None:
+        await self.stack.aclose()
+        opened = offline_hub.open_writer(self.folder, self.clock)
+        self.writer = await self.stack.enter_async_context(opened)
+
+        self.stack.callback(self.writer.series.close)
+        self.writer.state.subscribed_since = self.clock.now
+        self.writer.state.presence[N1.id] = DevicePresence(is_online=True, at=self.clock.now)
+        self.notifier = load_notifier(self.writer, self.folder)
+        self.evaluator = AlertEvaluator(
+            writer=self.writer,
+            enqueue=self.notifier.enqueue,
+            enqueue_updates=self.notifier.enqueue_updates,
+        )
+        self.evaluator.load_stored_alerts()
+
+    async def deploy(self, *, is_running: bool = True, every: str = "site", **rule) -> None:
+        self.version += 1
+        alerts = {"warm": AlertRule(metric="temp_c", **rule)} if rule else {}
+        workload = builders.workload(every=every, telemetry=True, alerts=alerts, stale_after=3600.0)
+        document = builders.deployment(version=self.version, workloads=(workload,))
+        await offline_hub.post(self.writer, signed(document))
+        assert self.writer.state.ledger.deployments["web"].version == self.version
+        if is_running:
+            await self.report()
+
+    async def report(self, **changes) -> None:
+        self.reports += 1
+        replicas = (builders.status(SOURCE, self.version),) if self.version else ()
+        offline_hub.report(
+            self.writer, N1, self.reports, replicas=replicas, schemas=("12",), **changes
+        )
+        await self.writer.flush()
+
+    async def send(
+        self, values: Mapping[int, float], sensor="f1", *, backlog=False, node="n1"
+    ) -> None:
+        points = tuple((at(minute), v, v, v) for minute, v in values.items())
+        series = BatchSeries(of=SOURCE, sensor=sensor, name="temp_c", points=points)
+        until = 0 if backlog else int(self.clock.now // 60 * 60)
+        batch = SeriesBatch(
+            id="1", for_s=60, backlog=backlog, until=until, series=(series,) if points else ()
+        )
+        assert not self.writer.series.receive(node, msgspec.json.encode(batch))
+        await self.writer.series.commit()
+
+    async def wait(self, minute: int) -> None:
+        while self.clock.now < at(minute):
+            self.clock.now += 20
+            await self.evaluator.evaluate()
+
+    async def live(self, values: Mapping[int, float], sensor="f1") -> None:
+        for minute, value in values.items():
+            await self.wait(minute + 1)
+            await self.send({minute: value}, sensor)
+
+    def notified(self, kind="metric-limit") -> list[AlertRow]:
+        return [each.row for each in self.notifier.queue.notices if each.row.kind == kind]
+
+    def periods(self) -> list[tuple[float, float]]:
+        return [(row.began_at, row.ended_at) for row in self.notified()]
+
+    def rows(self):
+        return self.writer.series.rows(self.writer.state.view(self.clock.now), self.clock.now)
+
+
+@pytest.fixture
+async def room(tmp_path: Path) -> AsyncIterator[ColdRoom]:
+    offline_hub.init_hub(tmp_path)
+    room = ColdRoom(tmp_path)
+    await room.restart()
+    await offline_hub.adopt_and_enrol(room.writer, N1, N2)
+    await room.report()
+    await room.deploy(above=-15.0)
+    yield room
+    await room.stack.aclose()
+
+
+@pytest.mark.parametrize("has_live_data", [False, True])
+@pytest.mark.parametrize("duration", [0.0, 600.0])
+async def test_a_late_excursion_notifies_once_with_its_own_times(room, duration, has_live_data):
+    await room.deploy(above=-15.0, duration=duration)
+    with receiving() as server:
+        write_config(room.folder, server.url)
+        await room.live(curve(0, 2))
+        await room.wait(120)
+        if has_live_data:
+            await room.send({119: COLD}, backlog=True)
+        for index, start in enumerate((2, 22, 22, 42, 62, 62)):
+            await room.send(curve(start, start + 20, range(10, 50)), backlog=start < 62)
+            if start == 22:
+                await room.restart()
+            room.notifier.reload_receivers()
+            await room.wait(121 + index)
+        await room.restart()
+        await room.wait(140)
+        room.notifier.reload_receivers()
+        await deliver_all(room.notifier)
+    posted = [json.loads(body)["data"] for _, body in server.posted]
+    (alert,) = (each for each in posted if each["kind"] == "metric-limit")
+    assert (alert["began_at"], alert["ended_at"]) == (at(10), at(50))
+
+
+async def test_a_late_excursion_reaches_alertmanager_and_mqtt_clients(room):
+    await room.wait(90)
+    await room.send(curve(0, 90, range(1, 3)))
+    await room.wait(91)
+    notice = room.notifier.queue.notices[-1]
+    webhook = Webhook(url="http://127.0.0.1:9093")
+    (alert,) = json.loads(webhook_formats.build_request(webhook, notice, "f", at(91)).body)
+    assert datetime.fromisoformat(alert["endsAt"]).timestamp() > at(91)
+    assert all(each.text for each in messages.alert_messages("f", room.writer.alerts, at(91)))
+
+
+async def test_a_crash_between_the_two_databases_does_not_repeat_a_notification(room):
+    await room.wait(10)
+    await room.send(curve(0, 10, range(3, 9)))
+    await room.wait(11)
+    undo = "UPDATE excursions SET notified_until = 0"
+    await room.writer.series.run_in_database(lambda db: db.execute(undo).close())
+    await room.restart()
+    await room.wait(20)
+    assert room.periods() == [(at(3), at(9))]
+
+
+async def test_an_excursion_that_ends_before_its_notification_still_notifies(room):
+    await room.live(curve(0, 4, range(3, 4)))
+    await room.evaluator.evaluate()
+    await room.send({4: COLD})
+    await room.wait(30)
+    assert room.periods() == [(at(3), at(4))]
+
+
+async def test_all_views_show_an_excursion_until_a_reading_ends_it(room):
+    await room.live(curve(0, 5, range(3, 5)))
+    await room.restart()
+    await room.wait(100)
+    (alert,) = (each for each in room.writer.alerts.alerts if each.kind == "metric-limit")
+    rows = api_rows(room.writer.state)
+    assert overview.summarise(rows, [alert]).alerts
+    assert any(alert.text in each.text for each in doctor_findings(rows, alert))
+    assert any("f1" in each.text for each in dashboard(room.writer.state, (alert,)))
+    assert [(e.state, e.limit, e.since) for e in room.rows()] == [("above", -15, at(3))]
+    stored = json.loads(storage.encode_alerts(room.evaluator.published))
+    assert all(each["kind"] in storage.ORIGINAL_KINDS for each in stored.get("open", ()))
+    await room.live(curve(100, 105))
+    assert room.periods() == [(at(3), 0), (at(3), at(100))]
+
+
+async def test_a_backlog_gives_an_alert_its_true_end_and_reveals_another_excursion(room):
+    await room.live(curve(0, 5, range(3, 5)))
+    await room.wait(60)
+    await room.send({59: COLD}, backlog=True)
+    await room.wait(65)
+    await room.send(curve(5, 59, range(5, 10), range(40, 45)))
+    await room.wait(70)
+    assert sorted(room.periods()) == [(at(3), 0), (at(3), at(10)), (at(40), at(45))]
+
+
+async def test_live_data_alerts_during_a_backlog(room):
+    await room.wait(60)
+    await room.send({0: COLD, 59: WARM}, backlog=True)
+    await room.wait(61)
+    assert room.periods() == [(at(59), 0)]
+    await room.send(curve(1, 59, range(30, 59)))
+    await room.live(curve(61, 66))
+    assert room.periods()[1:] == [(at(30), at(61))]
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+@pytest.mark.parametrize("stays_warm", [False, True])
+async def test_a_value_holds_only_across_a_gap_that_no_backlog_fills(room, node, stays_warm):
+    await room.deploy(above=-15.0, duration=600.0)
+    await room.live({0: COLD, 1: WARM})
+    await room.wait(30)
+    await room.send({29: COLD}, backlog=node == "n1", node=node)
+    await room.wait(40)
+    assert not room.notified()
+    await room.send({} if stays_warm else curve(2, 29))
+    await room.wait(42)
+    assert room.periods() == ([(at(1), at(29))] if stays_warm else [])
+
+
+async def test_a_sensor_that_reports_only_changes_alerts(room):
+    await room.deploy(above=-15.0, duration=600.0)
+    await room.live({1: WARM})
+    await room.wait(11)
+    await room.send({})
+    await room.wait(12)
+    assert room.periods() == [(at(1), 0)]
+
+
+async def test_a_second_freezer_notifies_within_a_minute(room):
+    await room.live({1: WARM})
+    await room.live({2: WARM}, "f2")
+    await room.wait(4)
+    assert room.periods() == [(at(1), 0), (at(2), 0)]
+
+
+@pytest.mark.parametrize("period", [2, 7, 14])
+async def test_a_value_that_hovers_at_the_limit_does_not_flood(room, period):
+    await room.live({minute: COLD if minute % period else WARM for minute in range(90)})
+    await room.live(curve(90, 110))
+    assert len(room.notified()) <= 4
+    assert room.periods()[-1] == (at(0), at(89 // period * period + 1))
+
+
+async def test_many_late_excursions_are_all_named_in_few_notifications(room):
+    await room.wait(10)
+    for number in range(50):
+        await room.send({1: WARM, 2: COLD}, f"f{number}")
+    await room.wait(12)
+    assert len(room.notified()) == finished_excursions.SEPARATE_ALERTS_MAX + 1
+    assert sum(each.count for each in room.notified()) == 50
+
+
+async def test_an_edited_rule_applies_when_the_device_runs_it_and_replays_nothing(room):
+    await room.deploy(above=10.0)
+    await room.deploy(above=-15.0, is_running=False)
+    await room.live(curve(1, 40, range(30, 35)))
+    await room.report()
+    await room.send({0: WARM})  # backdated
+    await room.live(curve(40, 45))
+    assert room.periods() == [(at(0), at(1))]
+
+
+async def test_an_edited_rule_keeps_its_alert(room):
+    await room.live(curve(0, 5, range(2, 5)))
+    await room.deploy(above=0.0, duration=3600.0)
+    await room.send({4: 8.0})
+    await room.live(curve(5, 15, range(5, 10)))
+    assert room.periods() == [(at(2), 0), (at(2), at(10))]
+
+
+@pytest.mark.parametrize("action", ["delete", "stop", "forget", "remove the rule"])
+async def test_alerts_end_with_their_subject(room, action):
+    await room.deploy(above=-15.0, missing_for=600.0)
+    await room.live({0: WARM})
+    await room.wait(16)
+    if action == "delete":
+        await offline_hub.post(room.writer, signed(builders.tombstone(version=3)))
+    elif action == "stop":
+        await room.deploy(every="", is_running=False, above=-15.0, missing_for=600.0)
+    elif action == "forget":
+        await room.writer.series.forget(room.rows())
+    else:
+        await room.deploy()
+    await room.wait(20)
+    for kind in ("metric-limit", "metric-missing"):
+        assert [bool(each.ended_at) for each in room.notified(kind)] == [False, True]
+
+
+async def test_maintenance_silences_only_the_excursions_within_it(room):
+    await offline_hub.post(room.writer, signed(builders.maintenance(until=at(40))))
+    await room.live(curve(0, 38, range(2, 8), range(30, 38)))
+    assert not room.notified()
+    await room.wait(42)
+    assert room.periods() == [(at(30), 0)]
+
+
+async def test_a_named_sensor_without_any_reading_is_missing_also_after_a_restart(room):
+    await room.deploy(sensors=("f1", "f2"), missing_for=600.0)
+    await room.live(curve(0, 10))
+    assert not room.notified("metric-missing")
+    await room.live(curve(10, 16))
+    await room.restart()
+    await room.live(curve(16, 40))
+    assert [e.subjects for e in room.notified("metric-missing")] == [(f"{SOURCE} f2 temp_c",)]
+
+
+async def test_a_hub_that_was_down_gives_devices_time_to_deliver(room):
+    await room.deploy(missing_for=300.0)
+    await room.live(curve(0, 2))
+    room.clock.now = at(300)
+    await room.restart()
+    await room.wait(315)
+    assert not room.notified("metric-missing")
+    await room.wait(320)
+    assert len(room.notified("metric-missing")) == 1
+    assert [each.state for each in room.rows()] == ["missing"]
+
+
+async def test_an_unreachable_site_keeps_its_excursion_and_goes_missing(room):
+    await room.deploy(above=-15.0, missing_for=600.0)
+    await room.live({0: WARM})
+    room.writer.state.presence[N1.id] = DevicePresence(is_online=False, at=room.clock.now)
+    await room.wait(10)
+    await room.deploy(above=-14.0, missing_for=600.0, is_running=False)
+    await room.wait(20)
+    assert room.periods() == [(at(0), 0)]
+    assert [each.sites for each in room.notified("metric-missing")] == [("home",)]
+
+
+async def test_an_unusable_database_is_reported_and_resolves_nothing(room):
+    await room.live({0: WARM, 1: WARM})
+    await room.stack.aclose()
+    path = room.writer.series.database.path
+    path.unlink()
+    path.mkdir()
+    await room.restart()
+    await room.wait(10)
+    assert room.periods() == [(at(0), 0)]
+    assert room.notified("metrics-delayed")
+
+
+@pytest.mark.parametrize("subject", ["n1", "metrics.db", "remote write"])
+async def test_dropped_readings_raise_an_alert(room, subject):
+    await room.live(curve(0, 3))
+    if subject == "n1":
+        await room.report(
+            problems=(DeviceProblem(kind="metrics-dropped", summary="s", advice="a"),)
+        )
+    elif subject == "metrics.db":
+        room.writer.series.max_size = 1
+        await room.writer.series.maintain()
+    else:
+        room.writer.series.losses[subject] = ("s", "a")
+    await room.wait(5)
+    assert [each.subjects for each in room.notified("metrics-dropped")] == [(subject,)]

@@ -1,0 +1,82 @@
+"""Limits on the device, with its real store and forward."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.model.metrics import AlertRule
+from node.readings.local_alerts import LocalAlerts
+from node.readings.recorder import Reading
+from tests.support import builders
+from tests.support.readings import START, SensorDevice, series_key
+
+KEY = series_key()
+
+
+class Freezer(SensorDevice):
+    """A device with one sensor and one limit."""
+
+    def __init__(self, folder: Path, duration: float, **settings) -> None:
+        super().__init__(folder, **settings)
+        self.events = []
+        rule = AlertRule(metric=KEY.name, above=-15.0, duration=duration)
+        self.workloads = {KEY.source: builders.workload(alerts={"warm": rule})}
+        self.alerts = LocalAlerts(self.pipeline, lambda *event: self.events.append(event))
+        self.alerts.update(self.workloads)
+
+    async def measure(self, value: float, seconds: int) -> None:
+        assert not self.record([Reading(KEY, value)])
+        for _ in range(seconds // 20):
+            self.alerts.update(self.workloads)
+            await self.run(20, step=20)
+
+    def active(self, source: str = KEY.source) -> list[dict]:
+        return json.loads(self.alerts.encode_active(source))
+
+
+async def test_an_offline_device_alerts_its_own_workload_until_the_value_is_back(tmp_path):
+    device = Freezer(tmp_path, 120.0)
+    device.hub.is_connected = False
+    await device.measure(7, 100)
+    assert not device.active()
+    await device.measure(6, 60)
+    assert [(e["sensor"], e["peak"], e["since"]) for e in device.active()] == [
+        (KEY.sensor, 7, START)
+    ]
+    assert not device.active("other/other.1")
+    await device.measure(-18, 0)
+    assert not device.active()
+    assert len(device.events) == 1
+
+
+@pytest.mark.parametrize("duration", [0, 1200])
+async def test_the_hub_gets_what_it_needs_ahead_of_the_schedule(tmp_path, duration):
+    device = Freezer(tmp_path, duration, uplink="wan")
+    await device.measure(-18, 1200)
+    await device.measure(7, duration + 40)
+    assert device.hub.points[KEY, START + 1200] == (7, 7, 7)
+    assert device.hub.received[-1].until == START + 1200 + duration
+
+
+async def test_a_hovering_value_causes_one_event_and_few_messages(tmp_path):
+    device = Freezer(tmp_path, 0.0, uplink="wan")
+    for step in range(60):
+        await device.measure(-14 - step % 2, 20)
+    assert len(device.events) == 1
+    assert len(device.hub.received) <= 5
+
+
+async def test_setting_the_clock_does_not_count_as_time_beyond_the_limit(tmp_path):
+    device = Freezer(tmp_path, 600.0, has_ntp=False)
+    await device.measure(7, 120)
+    assert device.store.clock.is_known
+    assert not device.events
+
+
+async def test_an_alert_ends_with_its_rule(tmp_path):
+    device = Freezer(tmp_path, 0.0)
+    await device.measure(7, 0)
+    assert device.active()
+    device.alerts.update({})
+    assert not device.active()
