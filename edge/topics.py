@@ -129,6 +129,16 @@ def home_assistant(fleet: FleetName, node: NodeName) -> str:
     return f"{HOME_ASSISTANT}/device/{fleet}-{node}/config"
 
 
+def series_value(fleet: FleetName, digest: str) -> str:
+    """Return the topic of the current value of an application metric, for Home Assistant."""
+    return f"{root(fleet)}/series/{digest}"
+
+
+def home_assistant_sensor(fleet: FleetName, digest: str) -> str:
+    """Return the Home Assistant discovery topic of an application metric."""
+    return f"{HOME_ASSISTANT}/sensor/{fleet}-{digest}/config"
+
+
 def call(fleet: FleetName, node: NodeName) -> str:
     """Return the topic of operators' encrypted remote calls (exec, logs…) to a node."""
     return f"{root(fleet)}/nodes/{node}/call"

@@ -46,6 +46,7 @@ from hub.keys import identity
 from hub.leader_election.candidate import LeaderCandidate, LeaderContext
 from hub.placement.gateways import RelayAddress
 from hub.relay import supervisor as relay
+from hub.remote_write.exporter import RemoteWriteExporter
 from hub.self_upgrade import health
 from hub.settings import WILDCARD_HOSTS, Settings, format_edge_hub_command
 from hub.store import connect
@@ -217,6 +218,7 @@ async def _serve(
                 alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
                 writer.series.run(log),
+                RemoteWriteExporter(writer, settings).run(log),
                 api.blobs.prepare_deltas(),
                 api.blobs.maintenance.run(log),
                 link.run(),

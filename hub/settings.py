@@ -132,6 +132,15 @@ class Settings:
 
     At this limit, the hub deletes the oldest points and raises an alert.
     """
+    remote_write_url: str = ""
+    """Where the hub sends application metrics by Prometheus remote write.
+
+    For example, ``http://prometheus:9090/api/v1/write``.
+    """
+    remote_write_headers_file: str = ""
+    """A file of ``Name: value`` HTTP headers for remote write, relative to the state folder."""
+    remote_write_ca_file: str = ""
+    """A PEM file with the CAs of the remote write receiver, relative to the state folder."""
 
     @property
     def has_builtin_broker(self) -> bool:
@@ -297,6 +306,10 @@ def _parse_value(key: str, value: object, source: str) -> object:  # noqa: PLR09
 def _parse_text(key: str, value: str, source: str) -> str:
     if key in {"url", "broker", "dashboard"}:
         return _parse_url(key, value, source)
+    if key == "remote_write_url" and value:
+        _check_remote_write_url(value, source)
+    if key.startswith("remote_write_"):
+        return value
     if value != RELAY_OFF or key != "relay":
         parse_host_port(value, API_PORT)
     return value
@@ -313,6 +326,22 @@ def _parse_url(key: str, value: str, source: str) -> str:
     if value and (not is_valid or text != f"{parts.scheme}://{parts.netloc}"):
         raise invalid_setting_error(key, value, source, f"write {scheme}://host:port")
     return text
+
+
+def _check_remote_write_url(url: str, source: str) -> None:
+    """The error never quotes the URL, which may contain a password."""
+    try:
+        parts = urlsplit(url)
+        is_valid = bool((parts.hostname or "").encode("idna")) and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or not re.fullmatch(r"https?://[!-~]+", url):
+        advice = "write a URL such as http://prometheus:9090/api/v1/write"
+    elif parts.username is not None:
+        advice = "move the login to an Authorization header in remote_write_headers_file"
+    else:
+        return
+    raise ConfigError(f"cannot use remote_write_url in {source}: {advice}")
 
 
 def _parse_words(key: str, value: object, source: str) -> tuple[str, ...]:

@@ -24,6 +24,7 @@ from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 
 DEVICES_PER_RENDER_BATCH = 50
 """How many devices' metrics are rendered (about 5 ms) before yielding to the event loop."""
+SERIES_PER_RENDER_BATCH = 250
 
 
 class MetricsRoutes(Struct):
@@ -87,5 +88,9 @@ class MetricsRoutes(Struct):
                 metrics.add_device_metrics(exposition, row, latest, max(expiries, default=0.0))
                 metrics.add_job_metrics(exposition, row, device.replicas)
             if count % DEVICES_PER_RENDER_BATCH == 0:
+                await asyncio.sleep(0)
+        for count, series in enumerate(self._writer.series.rows(view, now)):
+            metrics.add_series_metrics(exposition, series)
+            if count % SERIES_PER_RENDER_BATCH == 0:
                 await asyncio.sleep(0)
         return exposition

@@ -107,6 +107,7 @@ class HubMqttClient:
                 tasks.create_task(publisher.run())
                 tasks.create_task(publisher.republish_to_silent_devices())
                 tasks.create_task(publisher.acknowledge_series())
+                tasks.create_task(publisher.publish_sensors_periodically())
                 tasks.create_task(self._beacon_loop())
                 tasks.create_task(self._wake_devices(broker))
                 tasks.create_task(self._forward_calls(broker))

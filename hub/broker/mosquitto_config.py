@@ -97,7 +97,13 @@ DEVICE_WRITE_TOPICS = (
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )
-DASHBOARD_READ_TOPICS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
+DASHBOARD_READ_TOPICS = (
+    "nodes/+/status",
+    "nodes/+/versions",
+    "nodes/+/telemetry/#",
+    "alerts/+",
+    "series/+",
+)
 
 
 class BrokerLimits(Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from typing import Protocol
 import msgspec
 
 from edge import __version__, topics
+from edge.async_events import wait_for_event
 from edge.documents import schemas
 from edge.mqtt.events import PublishResult
 from edge.names import FleetName, NodeName
@@ -28,7 +29,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.retained import ClearRetained, PublishRetained, RetainedMessage, RetainedTopicUpdate
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
-from hub.integrations import home_assistant
+from hub.integrations import home_assistant, home_assistant_sensors
 from hub.rollouts import health_reports, secret_rotation
 from hub.store import recovery
 from hub.store.state import HubState
@@ -69,10 +70,15 @@ class Publisher:
         self._replies = DeviceReplyTracker()
         self._schema = schemas.FIRST_SCHEMA
         """The schema number last announced as supported by all devices."""
+        self._sensors_due = asyncio.Event()
+        self._has_home_assistant = False
+        self._sensor_topics: set[str] = set()
+        """The discovery topics of application metrics that the broker may retain."""
 
     def republish_all(self) -> None:
         """Queue every topic again, because the broker may have lost its data."""
         self.published.clear()
+        self._sensors_due.set()
         self._writer.queue.publish(*self._writer.state.ledger.names)
         self._writer.queue.queue_fleet_wide_messages()
 
@@ -127,6 +133,48 @@ class Publisher:
             await asyncio.gather(*(self._send_unretained(*each) for each in direct))
             await asyncio.gather(*(self._perform(action) for action in actions))
         self._writer.queue.mark_published(due)
+        if home_assistant.is_enabled(self._writer.state.ledger) != self._has_home_assistant:
+            self._sensors_due.set()
+
+    async def publish_sensors_periodically(self) -> None:
+        """Publish application metrics for Home Assistant until cancelled."""
+        while True:
+            await wait_for_event(self._sensors_due, home_assistant_sensors.VALUE_INTERVAL)
+            self._sensors_due.clear()
+            await self.publish_sensors()
+
+    async def publish_sensors(self) -> None:
+        """Add and remove Home Assistant's entities for series, and publish their values."""
+        state = self._writer.state
+        if not home_assistant.was_ever_enabled(state.ledger):
+            return
+        self._has_home_assistant = home_assistant.is_enabled(state.ledger)
+        fleet = FleetName(state.ledger.fleet)
+        now = self._writer.clock()
+        view = state.view(now)
+        shown = {}
+        for row in self._writer.series.rows(view, now):
+            digest = home_assistant_sensors.series_digest(row)
+            topic = topics.home_assistant_sensor(fleet, digest)
+            self._sensor_topics.add(topic)
+            if self._has_home_assistant and row.deployment in view.targets.deployments:
+                shown[topic] = (digest, row)
+        for topic in self._sensor_topics - shown.keys():
+            await self._retain(topic, b"")
+            if topic in self.published:
+                self._sensor_topics.remove(topic)
+        for topic, (digest, row) in shown.items():
+            if not self.published.get(topic):
+                discovery = home_assistant_sensors.discovery_payload(fleet, row)
+                await self._retain(topic, msgspec.json.encode(discovery))
+            value = msgspec.json.encode(row)
+            await self._client.publish(topics.series_value(fleet, digest), value, qos=0)
+            await asyncio.sleep(0)
+
+    async def _retain(self, topic: str, text: bytes) -> None:
+        desired = (RetainedMessage(topic=topic, text=text),)
+        for action in retained.plan_retained_topic_updates(desired, self.published):
+            await self._perform(action)
 
     def _for_reconnected(
         self, state: HubState, batch: PublishBatch, connected: frozenset[str]

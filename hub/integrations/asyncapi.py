@@ -26,6 +26,7 @@ TOPIC_PARAMETERS = {
     "deployment": "name of the deployment",
     "workload": "name of the workload within the deployment",
     "identity": "the alert's ID, as in the message payload",
+    "digest": "a hash of the series' source, sensor and metric",
 }
 
 

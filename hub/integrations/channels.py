@@ -13,11 +13,13 @@ from msgspec import Meta, Struct
 from edge import documents, envelope
 from edge.api.alerts import AlertRow
 from edge.api.schemas import JsonObject
+from edge.api.series import SeriesRow
 from edge.documents import Document, kinds, schemas
 from edge.events.details import DeviceEvent
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.telemetry import keys
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX, MetricScope
+from edge.telemetry.series import SeriesBatch, StoredBatches
 
 MqttRole = Literal["hub", "device", "dashboard"]
 BINARY_MEDIA_TYPE = "application/octet-stream"
@@ -196,6 +198,22 @@ CHANNELS: Mapping[str, MqttChannel] = {
             for_s=Annotated[int, Meta(description="length of the aggregation window, in seconds")],
             of=Annotated[str, Meta(description="deployment/workload, if any")],
         ),
+    ),
+    "telemetry_series": _device_to_hub_and_dashboard(
+        "Application metrics with times. A batch may arrive late or twice.", SeriesBatch
+    ),
+    "stored": _hub_to_device("The batches that the hub has committed.", StoredBatches, qos=0),
+    "series_value": _hub_to_dashboard(
+        "A series' current value, each minute while Home Assistant is enabled.", SeriesRow, qos=0
+    ),
+    "home_assistant_sensor": _hub_to_dashboard(
+        "A series' Home Assistant discovery message, while the integration is on.",
+        {
+            "type": "object",
+            "description": "Home Assistant's discovery payload of an MQTT sensor",
+            "required": ["device", "unique_id", "state_topic"],
+        },
+        is_retained=True,
     ),
     "alert": _hub_to_dashboard(
         "An active or ended alert; cleared an hour after it ends.", AlertRow, is_retained=True

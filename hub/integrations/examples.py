@@ -9,6 +9,7 @@ import msgspec
 
 from edge import documents, envelope, sealing
 from edge.api.alerts import AlertRow
+from edge.api.series import SeriesRow
 from edge.documents import Document, HubSite, KeySet, schemas
 from edge.envelope import Envelope, Signature
 from edge.events import details
@@ -19,9 +20,10 @@ from edge.names import FleetName, NodeName, SiteName
 from edge.remote import frames
 from edge.remote.frames import CLIENT_HELLO_FRAME, RemoteCallFrame
 from edge.telemetry import aggregation, messages
+from edge.telemetry.series import BatchSeries, SeriesBatch, StoredBatches
 from edge.units import MINUTE
 from hub.fleet.devices import DeviceStatus
-from hub.integrations import home_assistant
+from hub.integrations import home_assistant, home_assistant_sensors
 from netmesh import wire
 from netmesh.wire import DatagramHeader
 
@@ -47,6 +49,22 @@ EXAMPLE_ALERT = AlertRow(
     count=1,
     sites=(EXAMPLE_SITE,),
 )
+EXAMPLE_SERIES = SeriesRow(
+    id=1,
+    deployment="cold",
+    source=f"cold/mqtt~{EXAMPLE_SITE}",
+    sensor="freezer-1",
+    metric="temp_c",
+    site=EXAMPLE_SITE,
+    node=EXAMPLE_NODE,
+    at=EXAMPLE_TIME,
+    window=MINUTE,
+    send_every=MINUTE,
+    stale_after=15 * MINUTE,
+    value=-18.2,
+    low=-18.3,
+    high=-17.9,
+)
 EXAMPLE_DEVICE = DeviceStatus(
     name=NodeName(EXAMPLE_NODE),
     device=EXAMPLE_DEVICE_ID,
@@ -68,7 +86,7 @@ def example_messages() -> Mapping[str, bytes]:
     datagram = wire.encode_header(header) + bytes(2 * wire.AUTH_TAG_BYTES)
     hello = RemoteCallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32))
     frame = frames.encode(hello)
-    return {**_signed(), **_plain(), "mesh": datagram, "call": frame, "answer": frame}
+    return {**_signed(), **_plain(), **_series(), "mesh": datagram, "call": frame, "answer": frame}
 
 
 def _signed() -> Mapping[str, bytes]:
@@ -122,6 +140,20 @@ def _plain() -> Mapping[str, bytes]:
         "alert": msgspec.json.encode(EXAMPLE_ALERT),
         "versions": msgspec.json.encode(versions),
         "home_assistant": msgspec.json.encode(discovery),
+    }
+
+
+def _series() -> Mapping[str, bytes]:
+    row = EXAMPLE_SERIES
+    points = ((0, -18.3, -18.2, -17.9),)
+    series = BatchSeries(of=row.source, sensor=row.sensor, name=row.metric, points=points)
+    batch = SeriesBatch(id="9f2c41d0", at=int(row.at), for_s=int(row.window), series=(series,))
+    discovery = home_assistant_sensors.discovery_payload(FleetName(EXAMPLE_FLEET), row)
+    return {
+        "telemetry_series": msgspec.json.encode(batch),
+        "stored": msgspec.json.encode(StoredBatches(ids=(batch.id,), now=row.at + 2 * MINUTE)),
+        "series_value": msgspec.json.encode(row),
+        "home_assistant_sensor": msgspec.json.encode(discovery),
     }
 
 

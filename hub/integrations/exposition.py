@@ -21,6 +21,7 @@ class Metric(Struct, frozen=True):
     name: str
     text: str
     kind: MetricType = "gauge"
+    label_max_chars: int = LABEL_VALUE_MAX_CHARS
 
 
 class MetricsPage(Struct):
@@ -32,7 +33,7 @@ class MetricsPage(Struct):
     def add_sample(self, metric: Metric, value: float, labels: Mapping[str, str]) -> None:
         """Add one sample."""
         self.metrics.setdefault(metric.name, metric)
-        pairs = ",".join(f'{name}="{_escaped(text)}"' for name, text in labels.items())
+        pairs = ",".join(f'{name}="{_escaped(text, metric)}"' for name, text in labels.items())
         braces = f"{{{pairs}}}" if pairs else ""
         line = f"{metric.name}{braces} {value:.15g}\n"
         self.lines.setdefault(metric.name, []).append(line)
@@ -45,5 +46,5 @@ class MetricsPage(Struct):
             yield "".join(self.lines[name])
 
 
-def _escaped(text: str) -> str:
-    return text[:LABEL_VALUE_MAX_CHARS].translate(LABEL_ESCAPES)
+def _escaped(text: str, metric: Metric) -> str:
+    return text[: metric.label_max_chars].translate(LABEL_ESCAPES)

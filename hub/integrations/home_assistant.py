@@ -67,6 +67,12 @@ def was_ever_enabled(ledger: Ledger) -> bool:
     return any(each.kind == INTEGRATION_KIND for each in ledger.integrations.values())
 
 
+def is_enabled(ledger: Ledger) -> bool:
+    """Return whether the integration is on."""
+    integrations = ledger.integrations.values()
+    return any(each.kind == INTEGRATION_KIND and each.is_on for each in integrations)
+
+
 def retained_messages(
     ledger: Ledger, device: DeviceStatus, metric_keys: Iterable[str], release: str
 ) -> tuple[RetainedMessage, ...]:
@@ -78,9 +84,7 @@ def retained_messages(
     fleet = FleetName(ledger.fleet)
     node = device.name
     topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
-    integrations = ledger.integrations.values()
-    is_on = any(each.kind == INTEGRATION_KIND and each.is_on for each in integrations)
-    if not is_on or device.is_revoked:
+    if not is_enabled(ledger) or device.is_revoked:
         return tuple(RetainedMessage(topic=each) for each in topic_names)
     payloads = (
         discovery_payload(fleet, device, metric_keys, release),

@@ -5,16 +5,18 @@ custom metrics of workloads share one metric with the label ``name``.
 """
 
 from collections.abc import Iterable, Mapping
-from functools import cache
+from functools import cache, partial
 
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow
+from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
 from edge.model import ReplicaStatus
 from edge.names import deployment_of, replica_of, workload_of
 from edge.replicated_data import ReplicatedUnit
 from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
+from edge.telemetry.series import SeriesKey
 from hub.integrations.exposition import Metric, MetricsPage, MetricType
 
 UNIT_CONVERSIONS: Mapping[str, tuple[str, str, float]] = {
@@ -25,6 +27,11 @@ UNIT_CONVERSIONS: Mapping[str, tuple[str, str, float]] = {
 }
 """For each unit: the suffix of Tutti's metric name, Prometheus's suffix, and the value factor."""
 WORKLOAD_CUSTOM_METRIC = Metric("tutti_workload_published", "custom metric published by a workload")
+_app_metric = partial(Metric, label_max_chars=256)  # a source consists of three names
+APP_MIN = _app_metric("tutti_app_min", "lowest reading of an application metric in a window")
+APP_VALUE = _app_metric("tutti_app_value", "last reading of an application metric in a window")
+APP_MAX = _app_metric("tutti_app_max", "highest reading of an application metric in a window")
+APP_METRICS = (APP_MIN, APP_VALUE, APP_MAX)
 NODE_UP = Metric("tutti_node_up", "whether the device reports to the hub")
 NODE_INFO = Metric("tutti_node_info", "always 1; the labels give a device's state and version")
 NODE_LAST_SEEN = Metric("tutti_node_last_seen_timestamp_seconds", "when the device last reported")
@@ -82,6 +89,20 @@ def add_device_metrics(
     if row.reporting:
         for key, value in latest.items():
             _add_sample(out, key, value, labels)
+
+
+def series_labels(key: SeriesKey) -> dict[str, str]:
+    """Return the labels of an application metric. A `node` label would change at a failover."""
+    labels = {"deployment": deployment_of(key.source), **key._asdict()}
+    return {name: text for name, text in labels.items() if text}
+
+
+def add_series_metrics(out: MetricsPage, row: SeriesRow) -> None:
+    """Add the newest window of an application metric, unless it is stale."""
+    labels = series_labels(SeriesKey(row.source, row.sensor, row.metric))
+    for metric, value in zip(APP_METRICS, (row.low, row.value, row.high), strict=True):
+        if value is not None:
+            out.add_sample(metric, value, labels)
 
 
 def add_upgrade_metrics(out: MetricsPage, progress: UpgradeProgress) -> None:

@@ -77,6 +77,7 @@ class Device:
         self.site = ""
         self._seq = 0
         self._is_due = False
+        self._has_series = False
 
     def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
         """Enrol in a fleet that the device already trusts; return its MQTT settings."""
@@ -124,6 +125,14 @@ class Device:
             if each.version == version
         }
 
+    def send_series(self, payload: bytes) -> None:
+        """Publish a batch of application metrics, without ever resending it."""
+        if not self._has_series:
+            self._has_series = True
+            self._line.subscribe((topics.stored(self._fleet, self._name),))
+        self._tally["batches"] += 1
+        self._line.publish(topics.telemetry_series(self._fleet, self._name), payload)
+
     def _on_connect(self) -> None:
         self._line.subscribe(topics.for_node(self._fleet, self._name))
         status = topics.status(self._fleet, self._name)
@@ -132,6 +141,9 @@ class Device:
 
     def _on_message(self, topic: str, payload: bytes) -> None:
         leaf = topic.rpartition("/")[2]
+        if leaf == "stored":
+            self._tally["stored"] += len(msgspec.json.decode(payload)["ids"])
+            return
         needs_report = leaf in {"reads", "wanted"}  # as in `node.uplink.hub_connection`
         if payload and not needs_report and leaf != "soon":
             needs_report = sum(map(self._store, envelope.unbundle(payload))) > 0

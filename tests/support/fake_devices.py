@@ -60,6 +60,7 @@ class FakeDevice:
         self.ledger = Ledger(fleet=self.join.fleet, anchor=self.join.root, me=self.id)
         self.received: Counter[str] = Counter()
         """Bytes by the last part of their topic."""
+        self.on_stored: Callable[[bytes], None] = lambda _: None
         self._seq = 0
         self._broker: MqttClient | None = None
 
@@ -125,6 +126,7 @@ class FakeDevice:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
                     if event.topic == topics.stored(fleet, node):
+                        self.on_stored(event.payload)
                         continue
                     for data in envelope.unbundle(event.payload):
                         self.receive(data)

@@ -53,7 +53,7 @@ class FakePublisher:
     async def publish(
         self, topic: str, payload: bytes, *, qos: int = 1, retain: bool = False
     ) -> PublishResult:
-        assert qos == 1
+        assert qos == (0 if "/series/" in topic else 1)
         self.sent.append(topic)
         if not retain:
             self.passed.append((topic, payload))

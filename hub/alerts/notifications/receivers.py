@@ -147,7 +147,7 @@ def _problems(receiver: Receiver) -> Iterator[str]:
             yield from _url_problems("url", receiver.url, ("https", "http"))
             if receiver.secret and not _is_secret(receiver.secret):
                 yield f"invalid secret; use {WEBHOOK_SECRET_PREFIX} and 24 bytes as base64"
-            yield from _header_problems(receiver.headers)
+            yield from header_problems(receiver.headers)
             if receiver.ca_file and urlsplit(receiver.url).scheme != "https":
                 yield "`ca_file` needs an https:// URL"
         case Email():
@@ -165,7 +165,7 @@ def _problems(receiver: Receiver) -> Iterator[str]:
                     yield f"{mailbox!r} is not an email address; use name@example.org"
 
 
-def _header_problems(headers: dict[str, str]) -> Iterator[str]:
+def header_problems(headers: dict[str, str]) -> Iterator[str]:
     for name, value in headers.items():
         if not HEADER_NAME.fullmatch(name):
             yield "a name in `headers` is invalid; use letters, digits and hyphens"

@@ -49,6 +49,11 @@ CREDENTIAL_MIN_CHARS = 8
 class RejectedError(EdgeError):
     """The notification must not be sent again: it was refused for good, or partly delivered."""
 
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+        """The HTTP status, if any."""
+
 
 class ServerError(Unreachable):
     """The receiver returned HTTP 5xx: it is down, or fails on this notification."""
@@ -87,7 +92,9 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
         problem = f"cannot notify {host}: it returned HTTP {status}{reason}"
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
             raise ServerError(problem)
-        raise RejectedError(problem) if status in PERMANENT_STATUSES else Unreachable(problem)
+        if status in PERMANENT_STATUSES:
+            raise RejectedError(problem, status)
+        raise Unreachable(problem)
 
 
 def _choose_proxy(webhook: Webhook) -> Proxy | None:

@@ -8,6 +8,7 @@ from hub.intake.writer import StateWriter
 from tests.support import asgi, builders, offline_hub
 from tests.support.builders import Device, signed
 from tests.support.metric_samples import metrics_message
+from tests.support.series_batches import SOURCE, encode_batch
 
 N1 = Device("n1")
 INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
@@ -36,6 +37,20 @@ async def test_serves_metrics_for_a_valid_token(writer: StateWriter) -> None:
     text = answer.body.decode()
     assert 'tutti_hub_info{version="9"} 1\n' in text
     assert 'tutti_node_temp_celsius{node="n1",site="' in text
+
+
+async def test_serves_a_series_until_it_is_stale(writer: StateWriter) -> None:
+    writer.series.receive("n1", encode_batch((0, 0, 0.0004, 7), sensors=['a"b']))
+    await writer.series.commit()
+    app = Api(writer, INFO).app
+    answer = await asgi.send_request(app, "GET", "/metrics", Authorization="Bearer prometheus")
+    labels = rf'deployment="cold",source="{SOURCE}",sensor="a\"b",name="temp_c"'
+    for metric, value in (("min", 0), ("value", 0.0004), ("max", 7)):
+        assert f"tutti_app_{metric}{{{labels}}} {value}\n" in answer.body.decode()
+    writer.clock.now += 1000
+    answer = await asgi.send_request(app, "GET", "/metrics", Authorization="Bearer prometheus")
+    assert answer.status == 200
+    assert b"tutti_app_" not in answer.body
 
 
 @pytest.mark.parametrize("authorization", ["", "Bearer", "Bearer other", "Basic prometheus"])

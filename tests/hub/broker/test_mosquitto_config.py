@@ -166,6 +166,7 @@ def test_each_dashboard_is_a_separate_user():
         "topic read edge/v1/shop/nodes/+/versions\n"
         "topic read edge/v1/shop/nodes/+/telemetry/#\n"
         "topic read edge/v1/shop/alerts/+\n"
+        "topic read edge/v1/shop/series/+\n"
     ) in rendered
 
 

@@ -8,11 +8,13 @@ import pytest
 
 from edge import documents, envelope, topics
 from edge.api.alerts import AlertRow
+from edge.api.series import SeriesRow
 from edge.documents import schemas
 from edge.events.details import DeviceEvent
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.remote import frames
 from edge.telemetry import messages
+from edge.telemetry.series import SeriesBatch, StoredBatches
 from hub.broker import mosquitto_config
 from hub.integrations import asyncapi
 from hub.integrations.examples import EXAMPLE_TIME, example_messages
@@ -29,7 +31,11 @@ PLAIN = {
     "event": DeviceEvent,
     "alert": AlertRow,
     "versions": Versions,
+    "telemetry_series": SeriesBatch,
+    "stored": StoredBatches,
+    "series_value": SeriesRow,
 }
+DISCOVERY = {"home_assistant", "home_assistant_sensor"}
 BINARY = {"mesh", "call", "answer"}
 BUNDLES = ("trust", "revocation", "beacon", "desired", "plan", "documents", "secrets")
 METRICS_LEAVES = {
@@ -92,7 +98,7 @@ def test_the_real_decoders_accept_every_example() -> None:
     for name in BINARY - {"mesh"}:
         frames.decode(payloads.pop(name))
     assert payloads.pop("soon") == b"{}"
-    assert set(payloads) == {"home_assistant"}  # read by Home Assistant alone
+    assert set(payloads) == DISCOVERY  # read by Home Assistant alone
 
 
 def test_dashboard_operations_match_the_broker_acl() -> None:
@@ -103,7 +109,7 @@ def test_dashboard_operations_match_the_broker_acl() -> None:
             for each in (*mosquitto_config.DASHBOARD_READ_TOPICS, "fleet/#")
         )
         is_documented = f"dashboard_receives_{name}" in DOCUMENT["operations"]
-        assert is_documented == (is_readable or name == "home_assistant"), name
+        assert is_documented == (is_readable or name in DISCOVERY), name
 
 
 def _matches(pattern: str, topic: str) -> bool:

@@ -12,6 +12,7 @@ from edge.api.nodes import NodeRow
 from edge.ctl.integrations import prometheus
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.integrations import metrics
+from hub.integrations.examples import EXAMPLE_SERIES
 from hub.integrations.exposition import MetricsPage
 
 ASSETS = Path(prometheus.__file__).parent
@@ -25,6 +26,7 @@ def metric_names() -> set[str]:
     metrics.add_device_metrics(result, row, latest, 1.0)
     metrics.add_deployment_metrics(result, (DeploymentRow(name="a", version=1),))
     metrics.add_hub_metrics(result, "1", {"a": 1})
+    metrics.add_series_metrics(result, EXAMPLE_SERIES)
     return set(result.metrics)
 
 

@@ -1,0 +1,1 @@
+"""Exports application metrics by Prometheus remote write, including points that arrive late."""
