@@ -1,6 +1,5 @@
 """Store and forward: connects the recorder, the store and the sender, and reports their faults."""
 
-from collections.abc import Callable
 from random import Random
 from typing import Protocol
 
@@ -21,8 +20,6 @@ FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool"})
 
 class SeriesUplink(Protocol):
     """The part of `HubConnection` that carries application metrics."""
-
-    on_stored: Callable[[bytes], None]
 
     @property
     def is_connected(self) -> bool: ...

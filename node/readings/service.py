@@ -13,7 +13,7 @@ from node.lazy_service import OptionalService
 from node.readings import posts
 from node.readings.clock import ClockSources
 from node.readings.local_alerts import LocalAlerts
-from node.readings.pipeline import ReadingPipeline, SeriesUplink
+from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import TOO_MANY_BACKDATED, Reading
 from node.readings.schedule import SeriesBudget
 from node.readings.store import ReadingStore
@@ -21,6 +21,7 @@ from node.runs import clock
 from node.settings import Settings
 from node.telemetry.budget import BandwidthBudget
 from node.telemetry.custom_metrics import ErrorResponse
+from node.uplink.hub_connection import HubConnection
 
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 SEND_PAUSE = 0.1
@@ -34,7 +35,7 @@ class ReadingsService(OptionalService):
         self,
         agent: Agent,
         settings: Settings,
-        uplink: SeriesUplink,
+        uplink: HubConnection,
         bandwidth: BandwidthBudget,
         uptime: Callable[[], float],
     ) -> None:
