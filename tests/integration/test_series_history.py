@@ -22,8 +22,10 @@ STORED = topics.stored(FLEET, N1.name)
 
 async def subscribe(device):
     await device.broker.subscribe(STORED)
+    # The hub handles this retained report only once it has subscribed to all topics.
+    before = real_hub.nodes(device.hub)
     await device.report()
-    device.hub.until("n1 is online", lambda: real_hub.nodes(device.hub)["n1"] == "online")
+    device.hub.until("n1 has reported", lambda: real_hub.nodes(device.hub) != before)
 
 
 async def exchange(device, batch):

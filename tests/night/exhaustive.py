@@ -181,6 +181,9 @@ EXHAUSTIVE_PARTS = {
         integration("image_store release_transfer"),
         ("hub/blobs", "edge/blobs", "node/upgrade"),
     ),
+    "series-history": Part(
+        5, "application metrics at the hub", integration("series_history"), ("hub/series",)
+    ),
     "watch": Part(
         5,
         "`deploy --watch`, and large folders",
