@@ -69,7 +69,7 @@ class LocalAlerts:
         self, pipeline: ReadingPipeline, emit_event: Callable[[str, str, str], object]
     ) -> None:
         self._pipeline = pipeline
-        self._emit_event = emit_event
+        self.emit_event = emit_event
         self._workloads: Mapping[str, Workload] = {}
         self._series: dict[SeriesKey, _WatchedSeries] = {}
         self._booted_at = 0.0
@@ -143,7 +143,7 @@ class LocalAlerts:
             if old is None or old.began_at != new.began_at:
                 limit = new.limit
                 text = f"{format_series(key)} is {limit.side} {limit.value:g} (rule {limit.rule})"
-                self._emit_event("metric-limit", key.source, text)
+                self.emit_event("metric-limit", key.source, text)
             elif bool(old.ended_at) == bool(new.ended_at):
                 continue
             if not series.is_send_due:
