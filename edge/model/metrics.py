@@ -21,6 +21,12 @@ class Collect(Value, frozen=True):
     password_secret: Short = ""
     ca_file: Text = ""
 
+    def __post_init__(self) -> None:
+        """Reject a malformed URL while decoding, so that no daemon fails on it later."""
+        from edge.runs import mqtt_trigger  # noqa: PLC0415 - few deployments have metrics
+
+        mqtt_trigger.parse_trigger_url(self.topic)
+
 
 class AlertRule(Value, frozen=True):
     """The limits of one metric, and how long its sensors may be silent."""

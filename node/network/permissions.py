@@ -3,6 +3,8 @@
 Both depend on the permission scope of the operators who signed the deployment.
 """
 
+from msgspec.structs import replace
+
 from edge.documents import Deployment
 from edge.registry.access import RegistryAccess
 from edge.services import egress
@@ -60,7 +62,9 @@ def _active_revision(agent: Agent, replica: Replica) -> int:
     destinations = egress.workload_destinations(replica.workload)
     for current in agent.replicas():
         if current.slot == replica.slot:
-            is_same = egress.workload_destinations(current.workload) == destinations
+            # An edit of `collect` restarts no health check, and the collector follows it itself.
+            workload = replace(current.workload, collect=replica.workload.collect)
+            is_same = egress.workload_destinations(workload) == destinations
             return current.version if is_same else replica.version
     return replica.version
 

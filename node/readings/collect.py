@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from edge.model.metrics import Collect
 from edge.runs import mqtt_trigger
+from edge.services.egress import EgressPolicy, Endpoint
 from edge.telemetry import sources
 from node.containers.replica import Container, Replica
 from node.functions.broker_lookup import BrokerAddress
@@ -32,8 +33,13 @@ class _SubscriptionKey(NamedTuple):
 
 class _Subscription(Struct):
     sink: ReadingSink
+    route: Callable[[str, int], Endpoint] = EgressPolicy().permitted_endpoint
+    """The egress policy of the current revision, which may be newer than the task."""
     address: BrokerAddress | None = None
     task: asyncio.Task[None] | None = None
+
+    def permitted_endpoint(self, address: str, port: int) -> Endpoint:
+        return self.route(address, port)
 
     def stop(self) -> None:
         if self.task:
@@ -128,8 +134,10 @@ def _follow_broker(
     address = subscription.address if isinstance(located, str) else located
     has_moved = subscription.address not in {None, address}
     subscription.address = address
+    subscription.route = trigger.route
     if has_moved or subscription.task is None:
         subscription.stop()
+        trigger = replace(trigger, route=subscription.permitted_endpoint)
         subscription.task = group.create_task(trigger.run())
 
 

@@ -90,7 +90,7 @@ def wait_for_sensors(lab: Lab, target: str, *sensors: str) -> None:
 def test_readings_follow_the_broker(lab: Lab) -> None:
     text = COLD.replace("LAN_ADDRESS", lab.address("n1"))
     lab.edgectl("secret", "set", "cold/mqtt", "--from-file=-", "--yes", given=site_broker.PASSWORD)
-    lab.edgectl("deploy", lab.manifest("cold", text))
+    lab.edgectl("deploy", lab.manifest("cold", text), "--yes")
     home = broker_node(lab)
     (other,) = {"n1", "n2"} - {home}
     wait(lambda: len(connections(lab, home)) >= 5, "all subscriptions")

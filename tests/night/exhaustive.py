@@ -229,6 +229,12 @@ EXHAUSTIVE_PARTS = {
         integration("replication_power_cuts replication_engine"),
         ("node/replication/engine",),
     ),
+    "collect": Part(
+        10,
+        "readings from a site's MQTT broker",
+        integration("collect collect_messages"),
+        ("node/readings", "node/functions", "edge/mqtt"),
+    ),
     "jobs": Part(
         15,
         "jobs and functions",
