@@ -308,6 +308,7 @@ def _schedule(
         stale_terms=state.stale_terms,
         rolling=targets.rolling,
         previous=targets.previous,
+        superseded=targets.superseded,
     )
     if not targets.rolling:
         return placed, inputs, desired

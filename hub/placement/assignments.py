@@ -26,8 +26,9 @@ from edge import documents
 from edge.documents import Assignment, Deployment, Report, Voters, schemas
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
-from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of
+from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of, workload_of
 from edge.placement import data_moves, replicated, volumes
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
 from hub.placement import colocation, fencing, moves, offline_sites
@@ -64,6 +65,8 @@ class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """Deployments that use a rollout; their replicas move only when they must."""
     previous: Mapping[str, Deployment] = field(default_factory=dict)
     """The previous revision of each deployment whose rollout is still in progress."""
+    superseded: RevisionsByKey = field(default_factory=dict)
+    """The other old revisions of those deployments, which replicas may still run."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
     """The revision that each replica in a rollout should run; 0 if it must not start yet."""
     exported: frozenset[str] = frozenset()
@@ -247,7 +250,9 @@ def _colocated(
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
     staying = (slot for slot, node in current.items() if places.get(slot) == node)
     versions = {slot: previous[slot][current[slot]].version for slot in staying}
-    detached = colocation.detached_replicas(desired.deployments, desired.previous, versions)
+    detached = colocation.detached_replicas(
+        desired.deployments, desired.previous, versions, desired.superseded
+    )
     members = {slot: node for slot, node in places.items() if slot not in detached}
     grouped = colocation.keep_colocated_together(desired.deployments, members, current)
     return dict(sorted({**places, **grouped}.items()))
@@ -273,7 +278,7 @@ def _may_leave(
         return False
     if slot in desired.places:
         return True
-    old_spec = moves.find_replica_spec(desired.previous, slot)
+    old_spec = _old_spec(desired, slot, place.version)
     return moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
@@ -294,7 +299,8 @@ def _hold_for_rollout(
         status = current.statuses.get(holder)
         if status is not None and not moves.is_drained_or_revoked(status):
             result[slot] = holder
-    return _colocated(desired, previous, current.slot_owners, result)
+    owners = {**current.slot_owners, **_takeover_owners(current)}
+    return _colocated(desired, previous, owners, result)
 
 
 def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> dict[Slot, NodeName]:
@@ -307,44 +313,63 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     if not desired.previous:
         return places
     removed = {
-        slot: old[1]
+        slot: old
         for slot in places
-        if (old := moves.find_replica_spec(desired.previous, slot))
+        if (old := _old_spec(desired, slot, desired.versions.get(slot, 0)))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
     if not removed:
         return places
-    written = set()
-    shared = set()
+    local_writers: dict[tuple[str, str, str], list[Slot]] = {}
+    site_writers: dict[tuple[str, str, str], list[Slot]] = {}
     for slot, node in places.items():
         new = moves.find_replica_spec(desired.deployments, slot)
         name = deployment_of(slot)
-        if not new or new[1].run or not _is_absent(new[1], desired.previous.get(name)):
+        if not new or new[1].run:
             continue
         for source in volumes.writable_mount_sources(new[1]):
-            written.add((node, name, source))
+            local_writers.setdefault((node, name, source), []).append(slot)
             if data_moves.replication_settings(*new):
-                shared.add((parts_of(slot)[2], name, source))
+                site_writers.setdefault((parts_of(slot)[2], name, source), []).append(slot)
     renamed = {
         slot
-        for slot, old in removed.items()
-        for source in volumes.writable_mount_sources(old)
-        if (places[slot], deployment_of(slot), source) in written
-        or (parts_of(slot)[2], deployment_of(slot), source) in shared
+        for slot, (revision, workload) in removed.items()
+        for source in volumes.writable_mount_sources(workload)
+        for writer in (
+            *local_writers.get((places[slot], revision.name, source), ()),
+            *site_writers.get((parts_of(slot)[2], revision.name, source), ()),
+        )
+        if _is_new_writer(desired, writer, source, revision)
     }
     return {s: n for s, n in places.items() if s not in renamed}
+
+
+def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Deployment) -> bool:
+    """Return whether a replica takes a volume over from the workloads of revision ``old``."""
+    before = old.workloads_by_name.get(workload_of(slot))
+    if before is None:
+        return True
+    is_superseded = (old.name, old.version) in desired.superseded
+    has_left = is_superseded and desired.versions.get(slot) != old.version
+    return has_left and source not in volumes.writable_mount_sources(before)
 
 
 def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
     return deployment is None or workload.name not in deployment.workloads_by_name
 
 
+def _old_spec(desired: DesiredPlacement, slot: str, version: int) -> moves.WorkloadSpec | None:
+    """Return a replica's deployment and workload before an unfinished rollout, if any."""
+    previous = desired.previous.get(deployment_of(slot))
+    return replica_spec(slot, version, desired.superseded, previous) if previous else None
+
+
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a replica's deployment and workload, at the revision that it should run."""
     spec = moves.find_replica_spec(desired.deployments, slot)
-    spec = spec or moves.find_replica_spec(desired.previous, slot)
     version = desired.versions.get(slot)
+    spec = spec or _old_spec(desired, slot, version or 0)
     if spec is None or version is None:
         return spec
     return msgspec.structs.replace(spec[0], version=version), spec[1]
@@ -414,11 +439,12 @@ def _fenced_slots(
     fences = fencing.FencingInput(
         statuses=current.statuses, last=current.last, plans=current.plans, voters=current.voters
     )
+    still_strict = _strict_in_superseded_revisions(desired, current)
     for slot, node in places.items():
         owner = owners.get(slot)
         specs = (moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous))
         is_strict = any(spec and spec[1].failover == "strict" for spec in specs)
-        if owner is None or owner.node == node or not is_strict:
+        if owner is None or owner.node == node or not (is_strict or slot in still_strict):
             continue
         if why := fencing.fencing_wait_reason(fences, slot, owner.node, node, term=owner.term):
             waiting[slot] = (node, why)
@@ -426,6 +452,16 @@ def _fenced_slots(
         return waiting
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
     return colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
+
+
+def _strict_in_superseded_revisions(
+    desired: DesiredPlacement, current: CurrentPlacement
+) -> set[str]:
+    if not desired.superseded:
+        return set()
+    reported = (each for status in current.statuses.values() for each in status.replicas)
+    specs = ((e.slot, replica_spec(e.slot, e.version, desired.superseded)) for e in reported)
+    return {slot for slot, spec in specs if spec and spec[1].failover == "strict"}
 
 
 def _replicas_by_node(

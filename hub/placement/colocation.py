@@ -13,6 +13,7 @@ from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import colocation, volumes
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.placement import moves
 
 TakenOverReplicas = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
@@ -49,6 +50,7 @@ def detached_replicas(
     deployments: Mapping[str, Deployment],
     previous: Mapping[str, Deployment],
     staying: Mapping[Slot, int],
+    superseded: RevisionsByKey,
 ) -> set[Slot]:
     """Return the replicas that a rollout removes, and whose group has moved on without them.
 
@@ -62,7 +64,7 @@ def detached_replicas(
         if any(staying[slot] != newest.version for slot in kept):
             continue
         for slot in set(slots) - kept:
-            old = moves.find_replica_spec(previous, slot)
+            old = replica_spec(slot, staying[slot], superseded, previous[newest.name])
             if old and not volumes.writable_mount_sources(old[1]):
                 detached.add(slot)
     return detached

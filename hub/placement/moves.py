@@ -12,6 +12,7 @@
 from collections.abc import Mapping
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge import control_labels
 from edge.conditions import FAILING_STATES
@@ -28,6 +29,7 @@ from edge.placement import (
     volumes,
 )
 from edge.placement.replica_counts import ReplicaCounts
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.fleet.devices import DeviceStatus
 
 WorkloadSpec = tuple[Deployment, Workload]
@@ -40,12 +42,14 @@ class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
     """The revision of each deployment to schedule: the latest, or after a rollback the previous."""
     previous: Mapping[str, Deployment] = field(default_factory=dict)
     """The previous revision of each deployment whose rollout is still in progress."""
+    superseded: RevisionsByKey = field(default_factory=dict)
+    """The other old revisions of those deployments, which replicas may still run."""
     rolling: frozenset[str] = frozenset()
     """The deployments that use a rollout."""
 
     @property
     def revisions(self) -> tuple[Deployment, ...]:
-        """Return every revision that replicas may run."""
+        """Return every revision that the hub may start replicas at."""
         return (*self.deployments.values(), *self.previous.values())
 
     def with_replica_counts(self, counts: ReplicaCounts) -> "DeploymentsToSchedule":
@@ -54,11 +58,13 @@ class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
             {name: replica_counts.with_replica_counts(e, counts) for name, e in revisions.items()}
             for revisions in (self.deployments, self.previous)
         )
-        return DeploymentsToSchedule(deployments=after, previous=before, rolling=self.rolling)
+        return replace(self, deployments=after, previous=before)
 
-    def spec_for_replica(self, slot: Slot) -> WorkloadSpec | None:
-        """Return a replica's deployment and workload, or None if the replica was removed."""
-        return find_replica_spec(self.deployments, slot) or find_replica_spec(self.previous, slot)
+    def spec_for_replica(self, slot: str, version: int = 0) -> WorkloadSpec | None:
+        """Return a replica's deployment and workload, at revision ``version`` if that is known."""
+        name = deployment_of(slot)
+        defaults = (self.deployments.get(name), self.previous.get(name))
+        return replica_spec(slot, version, self.superseded, *defaults)
 
 
 def find_replica_spec(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:

@@ -235,14 +235,11 @@ def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | 
 
     A device may return to a ``strict`` revision, whose lease needs the replica to stay in the plan.
     """
-    before = inputs.targets.previous.get(place.deployment)
-    old = moves.find_replica_spec(inputs.targets.previous, Slot(place.slot))
-    if before is not None and before.version == place.version:
-        return old
-    new = inputs.targets.spec_for_replica(Slot(place.slot))
-    if old and new and (old[1].failover, new[1].failover) == ("strict", "none"):
-        return old
-    return new
+    own = inputs.targets.spec_for_replica(place.slot, place.version)
+    fallback = moves.find_replica_spec(inputs.targets.previous, Slot(place.slot))
+    if own and fallback and (fallback[1].failover, own[1].failover) == ("strict", "none"):
+        return fallback
+    return own
 
 
 def _supported_slots(

@@ -11,7 +11,7 @@ Each takeover raises the replica's term, a counter. The device with the highest 
   (`node.failover.conflicts`).
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
@@ -40,13 +40,29 @@ def find_new_failovers(
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
-    extended = colocation.include_colocated_in_failover(targets.deployments, taken, terms)
+    extended = _with_group_members(targets, taken, terms)
     # A group has one term on its device. Raising a member that has it already would never end.
     return {
         slot: (node, place)
         for slot, (node, place) in sorted(extended.items())
         if slot in taken or not _is_next_term(owners.get(slot), node, place.term)
     }
+
+
+def _with_group_members(
+    targets: DeploymentsToSchedule, taken: TakenOverReplicas, terms: Mapping[Slot, int]
+) -> TakenOverReplicas:
+    """Extend each failover to its group. One on a superseded revision has that one's members."""
+    keys = {slot: (place.deployment, place.version) for slot, (_, place) in taken.items()}
+    current = {slot: each for slot, each in taken.items() if keys[slot] not in targets.superseded}
+    extended = colocation.include_colocated_in_failover(targets.deployments, current, terms)
+    for key in sorted(targets.superseded.keys() & keys.values()):
+        old = targets.superseded[key]
+        members = {slot: each for slot, each in taken.items() if keys[slot] == key}
+        extended = (
+            colocation.include_colocated_in_failover({old.name: old}, members, terms) | extended
+        )
+    return extended
 
 
 def _is_next_term(owner: ReplicaOwner | None, node: NodeName, term: int) -> bool:
@@ -66,8 +82,10 @@ def reported_failovers(
         is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX
         if not is_newer or replica.state in NOT_RUNNING_REPLICA_STATES:
             continue
-        spec = targets.spec_for_replica(Slot(replica.slot))
-        if spec is not None and _may_hold(ledger, owner, report, replica.slot, spec[1]):
+        plan = ledger.plans.get(ledger.site_of(report.device))
+        planned = [each.version for each in plan.slots if each.slot == replica.slot] if plan else []
+        specs = (targets.spec_for_replica(replica.slot, version) for version in (0, *planned))
+        if any(spec and _may_hold(ledger, owner, report, replica.slot, spec[1]) for spec in specs):
             yield replica
 
 

@@ -1,6 +1,6 @@
 """Advances all rollouts, after scheduling and before devices' replica lists are built.
 
-- During a rollout, placement follows the newest revision, and replicas that only the previous
+- During a rollout, placement follows the newest revision, and replicas that only an older
   revision has stay; in waves of sites, until their site has passed. After a rollback, placement
   follows the previous revision.
 - A deployment with no rollout, or no revision to roll back to, is not managed here.
@@ -12,6 +12,7 @@ from msgspec import Struct, field
 
 from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of
+from edge.placement.replica_revisions import RevisionsByKey, is_superseded
 from edge.trust import evidence
 from edge.trust.evidence import Seen
 from hub.fleet.revisions import RevisionHistory
@@ -111,12 +112,27 @@ def rollout_specs(
             newest=newest,
             rollout=newest.rollout,
             previous=history.deployment(name, newest.fallback),
+            superseded=_superseded_revisions(newest, history, controls.get(name)),
             control=controls.get(name),
             aborted=aborted.get(name, 0),
             abandoned=_abandoned_revisions(newest, history, controls.get(name)),
         )
         for name, newest in sorted(deployments.items())
         if newest.rollout is not None and newest.fallback
+    }
+
+
+def _superseded_revisions(
+    newest: Deployment, history: RevisionHistory, control: Control | None
+) -> RevisionsByKey:
+    """Return the old revisions that replicas keep until their wave, besides the rollback target."""
+    abandoned = _abandoned_revisions(newest, history, control)
+    documents = (each.document for each in history.revisions(newest.name))
+    return {
+        (each.name, each.version): each
+        for each in documents
+        if isinstance(each, Deployment) and is_superseded(each.version, newest)
+        if each.version not in abandoned
     }
 
 
@@ -151,7 +167,10 @@ def deployments_to_schedule(
             followed[name] = spec.previous
         elif memory is None or memory.verdict != "done":
             before[name] = spec.previous
-    return DeploymentsToSchedule(deployments=followed, previous=before, rolling=frozenset(specs))
+    superseded = {key: each for name in before for key, each in specs[name].superseded.items()}
+    return DeploymentsToSchedule(
+        deployments=followed, previous=before, superseded=superseded, rolling=frozenset(specs)
+    )
 
 
 def advance_all_rollouts(

@@ -61,6 +61,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """When its device should be back after a restart of the broker; 0.0 if it already was."""
     presence_since: float = 0.0
     """When its device last went offline or came back; 0.0 if it did neither."""
+    is_withheld: bool = False
+    """Whether it does not start before its wave, because its site runs a revision without it."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""

@@ -17,6 +17,7 @@ from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number,
 from edge.placement import Unplaced
 from edge.placement.ports import any_conflict
 from edge.placement.renames import strict_predecessors
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
 from hub.fleet.devices import DeviceStatus
@@ -27,6 +28,8 @@ from hub.rollouts.needs import with_dependencies
 
 ReplicaOnDevice = tuple[str, str]
 """A replica ID, and the name of a device that reports running the replica."""
+LeavingReplicas = Mapping[str, Mapping[Slot, moves.WorkloadSpec]]
+"""By device, the replicas that the newest revision cannot run there, at their own revisions."""
 
 
 class RolloutSpec(Struct, frozen=True, kw_only=True):
@@ -36,6 +39,8 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     rollout: Rollout
     previous: Deployment | None = None
     """The revision to roll back to; None if the hub does not have it."""
+    superseded: RevisionsByKey = field(default_factory=dict)
+    """The other old revisions, which replicas may still run."""
     control: Control | None = None
     """The operator's latest rollout command (such as pause), for any revision."""
     aborted: int = 0
@@ -107,7 +112,7 @@ def collect_rollout_replicas(
     deployments = {newest.name: newest}
     units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
-    leaving: dict[str, list[Slot]] = {}
+    leaving: dict[str, dict[Slot, moves.WorkloadSpec]] = {}
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
@@ -121,9 +126,11 @@ def collect_rollout_replicas(
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.
             if place and place.version != newest.version:
                 pinned[slot] = place.version
-                leaving.setdefault(node, []).append(slot)
-    renamed = strict_predecessors(spec.previous, newest)
-    units = [_with_replaced(spec, each, leaving.get(each.node, ()), renamed) for each in units]
+                if old := replica_spec(slot, place.version, spec.superseded, spec.previous):
+                    leaving.setdefault(node, {})[slot] = old
+    units = [_with_replaced(newest, each, leaving.get(each.node, {})) for each in units]
+    withheld = set(_withheld_replicas(spec, snapshot, units, leaving))
+    units = [replace(each, is_withheld=True) if each.slot in withheld else each for each in units]
     pinned |= dict.fromkeys(_removed_at_passed_sites(spec, snapshot, units, leaving), 0)
     named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
     scope = RolloutScope(
@@ -194,39 +201,59 @@ def _unit(
 
 
 def _with_replaced(
-    spec: RolloutSpec,
-    unit: RolloutReplica,
-    leaving: Iterable[Slot],
-    renamed: Mapping[str, Collection[str]],
+    newest: Deployment, unit: RolloutReplica, leaving: Mapping[Slot, moves.WorkloadSpec]
 ) -> RolloutReplica:
     """Return a replica with the ``leaving`` replicas of its device that must stop first."""
-    new = spec.newest.workloads_by_name[workload_of(unit.slot)]
+    new = newest.workloads_by_name[workload_of(unit.slot)]
     replaced = (
         slot
-        for slot in leaving
-        if spec.previous and (old := spec.previous.workloads_by_name.get(workload_of(slot)))
-        if old.name in renamed.get(new.name, ()) or any_conflict(new.ports, old.ports)
+        for slot, (revision, old) in leaving.items()
+        if old.name in strict_predecessors(revision, newest).get(new.name, ())
+        or any_conflict(new.ports, old.ports)
     )
     return replace(unit, replaces=tuple(replaced))
+
+
+def _withheld_replicas(
+    spec: RolloutSpec,
+    snapshot: FleetSnapshot,
+    units: Collection[RolloutReplica],
+    leaving: LeavingReplicas,
+) -> Iterator[str]:
+    """Yield the unassigned replicas that a superseded revision has removed from their site.
+
+    At the rollback target, they would run beside their successors or split their group.
+    """
+    superseded = {each.version for each in spec.superseded.values()}
+    by_site: dict[str, set[int]] = {}
+    for unit in units:
+        if unit.assigned in superseded and unit.assigned > spec.newest.fallback:
+            by_site.setdefault(unit.site, set()).add(unit.assigned)
+    for node, replicas in leaving.items():
+        versions = superseded & {revision.version for revision, _ in replicas.values()}
+        by_site.setdefault(snapshot.statuses[NodeName(node)].site, set()).update(versions)
+    for unit in units:
+        specs = (replica_spec(unit.slot, e, spec.superseded) for e in by_site.get(unit.site, ()))
+        if unit.slot not in snapshot.previous_places and not all(specs):
+            yield unit.slot
 
 
 def _removed_at_passed_sites(
     spec: RolloutSpec,
     snapshot: FleetSnapshot,
     units: Collection[RolloutReplica],
-    leaving: Mapping[str, Iterable[Slot]],
+    leaving: LeavingReplicas,
 ) -> Iterator[Slot]:
     """Yield the removed replicas that serve only a site which has passed the new revision."""
     rollout = spec.rollout
-    if rollout.waves_by != "site" or rollout.strategy == "blue-green" or spec.previous is None:
+    if rollout.waves_by != "site" or rollout.strategy == "blue-green":
         return
     passed = {each.site for each in units} - {each.site for each in units if not each.proved}
-    local = {each.name for each in spec.previous.workloads if each.every and each.reach == "site"}
     newest = {spec.newest.name: spec.newest}
     for node, slots in leaving.items():
         if snapshot.statuses[NodeName(node)].site in passed:
-            removed = (slot for slot in slots if not moves.find_replica_spec(newest, slot))
-            yield from (slot for slot in removed if workload_of(slot) in local)
+            local = (slot for slot, (_, old) in slots.items() if old.every and old.reach == "site")
+            yield from (slot for slot in local if not moves.find_replica_spec(newest, slot))
 
 
 def _unschedulable(spec: RolloutSpec, snapshot: FleetSnapshot) -> Iterator[tuple[int, str]]:

@@ -32,6 +32,7 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.device.problems import DeviceProblems
+from node.device.store import superseded_revisions_in_plan
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
@@ -426,9 +427,12 @@ class Agent:
         }
 
     def _load_revisions(self) -> None:
-        """Load the newest revisions, the running ones and the rollback targets."""
+        """Load the newest revisions, those that run at the site, and the rollback targets."""
         places = (*self.assigned.values(), *self.rollback_targets())
         used = [(each.deployment, each.version) for each in places]
+        used += sorted(superseded_revisions_in_plan(self.ledger))
+        announced = self.site_decision.ownership.superseded
+        used += [(deployment_of(slot), version) for slot, version in announced.items()]
         newest = self.ledger.deployments
         read = self.rollouts.read_revision
         self.revisions = desired_replicas.load_revisions(newest, used, self.revisions, read)

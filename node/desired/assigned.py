@@ -30,6 +30,7 @@ from edge.documents import Assignment, Deployment
 from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
+from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
@@ -168,7 +169,7 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
     workload = rules.workload(place)
     if workload is None or workload.failover == "none" or place.term <= 1:
         return False
-    is_in_rollout = place.version == newest.fallback and place.slot in rules.device.planned
+    is_in_rollout = is_outgoing(place.version, newest) and place.slot in rules.device.planned
     return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
 
 

@@ -15,6 +15,7 @@ from edge.documents import Deployment, Plan, SiteMember
 from edge.model import Workload
 from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, parts_of, workload_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
+from edge.placement.replica_revisions import is_outgoing, is_superseded, replica_spec
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
 from node.rollout.revision_rules import DeploymentsByRevision
@@ -26,6 +27,7 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     slot: Slot
     deployment: str
     version: int
+    """The revision to announce until this device has chosen one."""
     workload: Workload
     co_located: tuple[Ask, ...] = ()
     """Workloads that must run on the same device."""
@@ -93,36 +95,46 @@ def movable_replicas(
 
     ``running`` has each replica's revision. A replica needs its lease while that one is ``strict``.
     """
-    result: dict[Slot, MovableReplica] = {}
-    for slot in sorted(set(slots)):
-        if SLOT.fullmatch(slot) is None:
-            continue
-        deployment = _defining_revision(ledger, slot, revisions or {}, running or {})
-        if deployment is None:
-            continue
-        in_use = (revisions or {}).get((deployment.name, (running or {}).get(slot, 0)))
-        if in_use and _keeps_failover_mode(ledger, slot, in_use, deployment):
-            deployment = in_use
-        elif in_use and (removed := _removed_strict_member(Slot(slot), in_use, deployment)):
-            result[removed.slot] = removed
-        if previous := (revisions or {}).get((deployment.name, deployment.fallback)):
-            deployment = _without_unused_secrets(deployment, previous, slot, running or {})
-        for workload in deployment.workloads:
-            if _can_fail_over(workload, slot):
-                copy = colocation.replica_number(slot)
-                result[Slot(slot)] = MovableReplica(
-                    slot=Slot(slot),
-                    deployment=deployment.name,
-                    version=deployment.version,
-                    workload=workload,
-                    co_located=colocation.ask(deployment, workload, copy=copy).beside,
-                    follows=_followed(deployment, workload),
-                )
-    return result
+    valid = (Slot(slot) for slot in sorted(set(slots)) if SLOT.fullmatch(slot))
+    replicas = (_movable_replica(ledger, slot, revisions or {}, running or {}) for slot in valid)
+    return {each.slot: each for each in replicas if each}
+
+
+def _movable_replica(
+    ledger: Ledger, slot: Slot, revisions: DeploymentsByRevision, running: Mapping[str, int]
+) -> MovableReplica | None:
+    newest = ledger.deployments.get(deployment_of(slot))
+    if newest is None:
+        return None
+    deployment = _defining_revision(ledger, slot, revisions, running)
+    is_pinned = False
+    if own := replica_spec(slot, running.get(slot, 0), revisions):
+        modes = (own[1].failover, _failover_mode(deployment, slot))
+        is_outgoing_group = own[0].together and is_outgoing(own[0].version, newest)
+        is_pinned = is_outgoing_group and modes == ("strict", None)
+        if is_pinned or _keeps_failover_mode(ledger, slot, *modes):
+            deployment = own[0]
+    deployment = _without_unused_secrets(deployment, slot, revisions, running)
+    workload = deployment.workloads_by_name.get(workload_of(slot))
+    if workload is None or not _can_fail_over(workload, slot):
+        return None
+    ask = colocation.ask(deployment, workload, copy=colocation.replica_number(slot))
+    return MovableReplica(
+        slot=slot,
+        deployment=deployment.name,
+        # Standbys trust an announced superseded revision, so it must not come from the hub's plan.
+        version=newest.fallback
+        if is_superseded(deployment.version, newest)
+        else deployment.version,
+        workload=workload,
+        co_located=() if is_pinned else ask.beside,
+        follows=_followed(deployment, workload),
+        is_pinned=is_pinned,
+    )
 
 
 def _without_unused_secrets(
-    new: Deployment, old: Deployment, slot: str, running: Mapping[str, int]
+    new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> Deployment:
     """Drop the secrets that a rollout adds to a replica or its group, until they are updated.
 
@@ -131,38 +143,49 @@ def _without_unused_secrets(
     _, separator, suffix = parts_of(slot)
 
     def as_running(workload: Workload) -> Workload:
-        before = old.workloads_by_name.get(workload.name)
         member = f"{new.name}/{workload.name}{separator}{suffix}"
-        if before is None or running.get(member) != old.version:
+        own = replica_spec(member, running.get(member, 0), revisions)
+        if own is None or not is_outgoing(own[0].version, new):
             return workload
-        used = {name: each for name, each in workload.secrets.items() if name in before.secrets}
+        used = {name: each for name, each in workload.secrets.items() if name in own[1].secrets}
         return replace(workload, secrets=used)
 
-    return replace(new, workloads=tuple(map(as_running, new.workloads)))
+    return replace(new, workloads=tuple(map(as_running, new.workloads))) if new.fallback else new
 
 
-def _removed_strict_member(slot: Slot, old: Deployment, new: Deployment) -> MovableReplica | None:
-    """Return a ``strict`` group's member that runs in ``old`` until the rollout of ``new`` ends."""
-    modes = (_failover_mode(old, slot), _failover_mode(new, slot))
-    if not old.together or old.version != new.fallback or modes != ("strict", None):
-        return None
-    workload = old.workloads_by_name[workload_of(slot)]
-    return MovableReplica(
-        slot=slot, deployment=old.name, version=old.version, workload=workload, is_pinned=True
-    )
+def _outgoing_revision(
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
+) -> Deployment | None:
+    """Return the old revision that a replica or its group runs, or else the rollback target."""
+    newest = ledger.deployments[deployment_of(slot)]
+    stored = [each for each in revisions.values() if each.name == newest.name]
+    members = [slot]
+    if any(e.together for e in stored) and any(is_superseded(e.version, newest) for e in stored):
+        group = colocation.colocation_group_key(slot)
+        placed = _scheduled_revisions(ledger, newest.name, in_use)
+        members = [each for each in placed if colocation.colocation_group_key(each) == group]
+    for member in sorted(members, key=lambda each: (each != slot, each)):
+        own = replica_spec(member, in_use.get(member, 0), revisions)
+        if own is None or not is_outgoing(own[0].version, newest):
+            continue
+        if member == slot or own[0].together or newest.together:
+            return own[0]
+    return revisions.get((newest.name, newest.fallback))
 
 
 def _defining_revision(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
-) -> Deployment | None:
-    """Return the newest revision, or its rollback target while only that describes a replica.
+) -> Deployment:
+    """Return the newest revision, or the outgoing one while only that describes a replica.
 
     A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
     good after a rollback. It must keep its failover and its lease. The same applies if the newest
     one changes the failover mode.
     """
-    newest = ledger.deployments.get(name := deployment_of(slot))
-    if newest is None or (previous := revisions.get((name, newest.fallback))) is None:
+    name = deployment_of(slot)
+    newest = ledger.deployments[name]
+    previous = _outgoing_revision(ledger, slot, revisions, in_use)
+    if previous is None:
         return newest
     is_kept = any(slot_kinds.workload_has_replica(each, slot) for each in newest.workloads)
     is_regrouped = _group_members(previous) != _group_members(newest)
@@ -209,13 +232,11 @@ def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterabl
     return bool(surviving) and surviving.isdisjoint(map(workload_of, scheduled))
 
 
-def _keeps_failover_mode(ledger: Ledger, slot: str, old: Deployment, new: Deployment) -> bool:
-    """Return whether a replica that still runs ``old`` must ignore the mode that ``new`` gives it.
+def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
+    """Return whether a replica that still runs in mode ``before`` must ignore the mode ``after``.
 
     It keeps its lease, and does not wait for one that voters refuse because the plan omits it.
     """
-    before = _failover_mode(old, slot)
-    after = _failover_mode(new, slot)
     if (before, after) == ("none", "strict"):
         return all(each.slot != slot for each in ledger.plan_slots)
     return before == "strict" and after in {"available", "none"}

@@ -17,7 +17,8 @@ from msgspec.structs import replace
 from edge.boot_wait import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
-from edge.names import Slot
+from edge.names import Slot, deployment_of
+from edge.placement.replica_revisions import is_superseded
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.containers.replica import OtherRuns
@@ -271,6 +272,7 @@ class FailoverLoop:
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
             self.failover.release_replica(Slot(slot))
+        self._forget_outdated_announcements()
         inputs = self._constrained_input(view, now)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self.failover.voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
@@ -438,6 +440,7 @@ class FailoverLoop:
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
+            superseded=self._superseded_announcements(),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over.union(self._drained.superseded(self.mesh.view)),
         )
@@ -517,6 +520,21 @@ class FailoverLoop:
         """Return the revisions of this device's replicas, and those that other owners announce."""
         announced = current_announcements(self.agent.ledger, self.failover.ownership.versions)
         return announced | {slot: each.version for slot, each in self.agent.assigned.items()}
+
+    def _superseded_announcements(self) -> dict[str, int]:
+        ledger = self.agent.ledger
+        announced = current_announcements(ledger, self.failover.ownership.versions)
+        return {
+            slot: version
+            for slot, version in announced.items()
+            if is_superseded(version, ledger.deployments.get(deployment_of(slot)))
+        }
+
+    def _forget_outdated_announcements(self) -> None:
+        """Keep a later takeover from returning to a superseded revision that was replaced here."""
+        for slot, version in self._superseded_announcements().items():
+            if self.agent.assigned_revision(slot) not in {0, version}:
+                del self.failover.ownership.versions[Slot(slot)]
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed

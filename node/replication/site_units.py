@@ -6,8 +6,10 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.names import Slot, deployment_of, workload_of
+from edge.model import Workload
+from edge.names import Slot
 from edge.placement import volumes
+from edge.placement.replica_revisions import is_outgoing, replica_spec
 from node.replication import units
 from node.replication.inputs import MoveRequest
 from node.replication.models import Unit
@@ -15,6 +17,9 @@ from node.replication.observation import SiteObservation
 from node.replication.records import UnitRecord
 from node.replication.regrouping import Grouping, Regroup
 from node.replication.units import UnitSpec
+
+ReplicaSpecs = Mapping[str, tuple[Deployment, Workload]]
+"""Replica ID → the revision that it runs and its workload, oldest revision first."""
 
 
 class SiteUnits(Struct, frozen=True, kw_only=True):
@@ -33,7 +38,8 @@ def find_units(
 ) -> SiteUnits:
     """Return the units; ``joinable`` is as in `Grouping`."""
     result = SiteUnits()
-    deployments = _deployments_in_use(site)
+    replicas = _replica_specs(site)
+    deployments = _deployments_in_use(site.agent.ledger.deployments, replicas)
     for record in records:
         spec = units.describe_unit(record.unit, deployments)
         is_detached = record.history.is_retired or spec.settings is not None
@@ -41,7 +47,7 @@ def find_units(
         result.specs[record.unit.id] = detached if is_detached else spec
     slots = (*site.failover.planned, *site.agent.assigned)
     running = list(units.replicated_units(deployments, slots))
-    running += _outgoing_units(site, deployments, running)
+    running += _outgoing_units(replicas, deployments, running)
     names = {e.unit.deployment for e in running} | {e.unit.deployment for e in records}
     for name in sorted(names & deployments.keys()):
         own = [each for each in records if each.unit.deployment == name]
@@ -54,43 +60,44 @@ def find_units(
     return result
 
 
-def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
+def _replica_specs(site: SiteObservation) -> ReplicaSpecs:
+    versions = {str(slot): each for slot, each in site.failover.versions.items()}
+    versions |= {slot: each.version for slot, each in site.agent.assigned.items()}
+    return {
+        slot: spec
+        for slot, version in sorted(versions.items(), key=lambda each: each[1])
+        if (spec := replica_spec(slot, version, site.agent.revisions))
+    }
+
+
+def _deployments_in_use(
+    newest: Mapping[str, Deployment], replicas: ReplicaSpecs
+) -> Mapping[str, Deployment]:
     """Return the newest revisions, or older ones that still run and have different units."""
-    agent = site.agent
-    newest = agent.ledger.deployments
     running: dict[str, Deployment] = {}
-    versions = _running_revisions(site)
-    for slot, version in sorted(versions.items(), key=lambda each: each[1]):
-        name = deployment_of(slot)
-        workload = workload_of(slot)
-        revision = agent.revisions.get((name, version))
-        if revision is None:
-            continue
-        workloads = revision.workloads
-        if name in newest and newest[name].fallback == version:
-            workloads += newest[name].workloads
-        if any(each.replicate and each.name == workload for each in workloads):
-            running[name] = revision
-    older = {k: v for k, v in running.items() if k in newest and v.version < newest[k].version}
+    for revision, workload in replicas.values():
+        update = None
+        if is_outgoing(revision.version, newest.get(revision.name)):
+            update = newest[revision.name].workloads_by_name.get(workload.name)
+        if workload.replicate or (update and update.replicate):
+            running[revision.name] = revision
     result = dict(newest)
     for name in running.keys() & newest.keys():
-        if name in older and not units.groups_alike(older[name], newest[name]):
-            result[name] = older[name]
-        elif previous := agent.revisions.get((name, newest[name].fallback)):
-            result[name] = _with_running_settings(newest[name], previous, versions)
+        is_older = running[name].version < newest[name].version
+        if is_older and not units.groups_alike(running[name], newest[name]):
+            result[name] = running[name]
+        else:
+            result[name] = _with_running_settings(newest[name], replicas)
     return result
 
 
-def _with_running_settings(
-    newest: Deployment, previous: Deployment, versions: Mapping[str, int]
-) -> Deployment:
-    """Return ``newest`` with the replication settings of the workloads that run ``previous``."""
-    waiting = {
-        workload_of(slot)
-        for slot, version in versions.items()
-        if (deployment_of(slot), version) == (previous.name, previous.version)
+def _with_running_settings(newest: Deployment, replicas: ReplicaSpecs) -> Deployment:
+    """Return ``newest`` with the replication settings of the workloads that await their update."""
+    settings = {
+        workload.name: workload.replicate
+        for revision, workload in replicas.values()
+        if revision.name == newest.name and is_outgoing(revision.version, newest)
     }
-    settings = {e.name: e.replicate for e in previous.workloads if e.name in waiting}
     workloads = tuple(
         replace(each, replicate=old)
         if each.replicate and (old := settings.get(each.name))
@@ -101,29 +108,25 @@ def _with_running_settings(
 
 
 def _outgoing_units(
-    site: SiteObservation, deployments: Mapping[str, Deployment], running: list[UnitSpec]
+    replicas: ReplicaSpecs, deployments: Mapping[str, Deployment], running: list[UnitSpec]
 ) -> list[UnitSpec]:
     """Return the units that a rollout removes, which run beside the new revision until it ends."""
-    stored = (site.agent.revisions.get((name, e.fallback)) for name, e in deployments.items())
-    previous = {each.name: each for each in stored if each}
-    if not previous:
-        return []
-    slots = [
-        slot
-        for slot, version in _running_revisions(site).items()
-        if (revision := previous.get(deployment_of(slot))) and revision.version == version
-        if workload_of(slot) not in deployments[revision.name].workloads_by_name
-    ]
-    return [e for e in units.replicated_units(previous, slots) if not _overlaps(e.unit, running)]
+    removed: dict[tuple[str, int], list[str]] = {}
+    for slot, (revision, workload) in replicas.items():
+        current = deployments.get(revision.name)
+        is_removed = current is not None and workload.name not in current.workloads_by_name
+        if is_removed and is_outgoing(revision.version, current):
+            removed.setdefault((revision.name, revision.version), []).append(slot)
+    outgoing: list[UnitSpec] = []
+    for slots in reversed(removed.values()):
+        revision, _ = replicas[slots[0]]
+        specs = units.replicated_units({revision.name: revision}, slots)
+        outgoing += [each for each in specs if not _overlaps(each.unit, running + outgoing)]
+    return outgoing
 
 
 def _overlaps(unit: Unit, others: list[UnitSpec]) -> bool:
     return any(each.unit.overlaps(unit) for each in others)
-
-
-def _running_revisions(site: SiteObservation) -> dict[str, int]:
-    versions = {str(slot): each for slot, each in site.failover.versions.items()}
-    return versions | {slot: each.version for slot, each in site.agent.assigned.items()}
 
 
 def _grouping(

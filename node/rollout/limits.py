@@ -16,6 +16,7 @@ from edge.documents import Deployment, PlanSlot, Scheduling
 from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName
 from edge.placement import colocation, slot_kinds
+from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Refused
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 
@@ -31,6 +32,8 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The IDs of the replicas that other devices own."""
     versions: Mapping[str, int] = field(default_factory=dict)
     """The revision that each replica last ran on its previous owner, if known."""
+    superseded: Mapping[str, int] = field(default_factory=dict)
+    """The superseded revisions that the owners themselves announced; never from the hub."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data was handed to a neighbour, or that a drain has moved."""
 
@@ -102,14 +105,14 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
 
     The hub's assignment omits such a replica until the hub learns of the takeover. The site's
     failover plan then has a lower term, or already names this device. Until the device
-    ``is_updated`` to the newest revision, a workload that only the rollback target has counts too.
-    So does one that fails over only in the rollback target.
+    ``is_updated`` to the newest revision, a workload that only its own revision has counts too.
+    So does one that fails over only in that revision.
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)
     workload = workload_of_replica(place, newest)
     is_dropped = workload.failover == "none" if workload else not is_updated
-    if newest and is_dropped and place.version == newest.fallback:
+    if is_dropped and is_outgoing(place.version, newest):
         workload = limits.workload(place)
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
         return False

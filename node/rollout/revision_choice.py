@@ -130,6 +130,9 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
     )
     if newest is None or newest.rollout is None or not newest.fallback:
         return (Candidate(place, "takeover"),)
+    announced = replace(place, version=device.ownership.superseded.get(slot, 0))
+    if _may_continue(announced, rules):
+        return (Candidate(announced, "takeover", is_admitted=True),)
     fallback = replace(place, version=newest.fallback)
     planned = device.planned.get(slot)  # the only source for a replica without failover
     if device.ownership.versions.get(slot, planned.version if planned else 0) == newest.fallback:
@@ -137,6 +140,17 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
     has_fallback = rules.deployment_for_replica(fallback) is not None
     is_admitted = not has_fallback or device.rollout_gates.has_begun_here(newest)
     return Candidate(place, "takeover", is_admitted=is_admitted), Candidate(fallback, "fallback")
+
+
+def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
+    """Return whether a takeover may keep a superseded revision.
+
+    A blue-green one may never have been promoted.
+    """
+    signed = rules.deployment_for_replica(place)
+    if signed is None or (signed.rollout and signed.rollout.strategy == "blue-green"):
+        return False
+    return rules.allows(place)
 
 
 def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str, str]:

@@ -194,6 +194,17 @@ def test_takeover_uses_the_previous_revision_if_allowed(previous, node, gates, v
     assert takeover(NEWEST, previous, STORED, gates, node) == version
 
 
+@pytest.mark.parametrize(("announced", "version"), [({SLOT: 1}, 1), ({}, 2)])
+def test_only_the_owner_can_vouch_for_a_superseded_revision(announced, version):
+    ownership = ReplicaOwnership(versions={SLOT: 1}, superseded=announced)
+    device = DeviceStatus(name=LATECOMER, site="home", labels={}, ownership=ownership)
+    stored = STORED | {("web", 1): a.deployment(version=1)}
+    signed = PlacementRules(deployments={"web": NEWEST}, device=device, revisions=stored)
+    assert takeover_revision(SLOT, signed) == version
+    assigned = revision_choice.assigned_candidate(place(1), None, signed)
+    assert revision_choice.find_obstacle(assigned, None, signed).code == "invalid"
+
+
 def test_takeover_without_the_rollback_target_keeps_the_revision():
     only = {("web", 3): NEWEST}
     assert takeover(NEWEST, 3, only, RolloutGates(), LATECOMER) == 3

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from random import Random
 
 from edge.documents import Deployment, Document
+from edge.placement.replica_revisions import is_superseded
 from edge.sim import fleet
 from edge.sim.event_loop import TraceEntry
 from edge.sim.operator import DEPLOY_TIME
@@ -30,6 +31,8 @@ SHOP_FLEETS = (
 )
 SITE_SHARE = 0.7
 """The share of seeds that also draw the keys for applications at every site."""
+SECOND_DEPLOY_SHARE = 0.4
+"""The share of those seeds that aim a second deploy at an unfinished rollout."""
 PAUSES = ((0.1, 3.0), (3.0, 12.0), (12.0, 30.0))
 """Ranges of seconds between two steps, so that some overlap and others find a settled fleet."""
 CHECK_INTERVAL = 5.0
@@ -97,6 +100,9 @@ class CombinedRun:
         edgectl.current_process().documents.append(document)
         if isinstance(document, Deployment):
             self._features.update(manifests.features(document))
+            running = (each for each in self.facts.runs(document.name) if each.is_running)
+            if any(is_superseded(each.version, document) for each in running):
+                self._features.add("superseded")
 
     def _play_steps(self) -> None:
         rng = self._rng
@@ -107,6 +113,9 @@ class CombinedRun:
         steps = [self.operator.run_random_command] * rng.randint(2, 5)
         steps += [self._incidents.start_random_fault] * rng.randint(1, 3)
         rng.shuffle(steps)
+        extra = Random(f"{self.simulation.scenario.seed} second deploy")
+        if isinstance(self.operator, SiteOperator) and extra.random() < SECOND_DEPLOY_SHARE:
+            steps.insert(extra.randrange(len(steps)), self.operator.deploy_twice)
         for step in steps:
             self._advance(rng.uniform(*rng.choice(PAUSES)))
             step()

@@ -49,6 +49,14 @@ class SiteManifestGenerator(ManifestGenerator):
             table = self._apply_one(table, self._site_weights)
         return table
 
+    def edit_in_site_waves(self, table: Table, first_site: str) -> Table:
+        """Return a revision that goes to one site first, and usually changes the workloads."""
+        edits = {self._rename: 3, self._remove_workload: 2, self._add_workload: 2}
+        table = self._apply_one(table, edits | {self._set_failover: 2, self._update: 1})
+        waves = {"waves_by": "site", "waves": [f"site={first_site}", "100%"], "healthy_for": "10s"}
+        staged = table | {"rollout": _quick_rollout() | waves}
+        return staged if self._accept(staged) else table
+
     def _shop(self, name: str) -> Table:
         rng = self._rng
         per_site = {"every": "site", "failover": rng.choice(["strict", "available", "none"])}

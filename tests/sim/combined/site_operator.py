@@ -19,6 +19,20 @@ class SiteOperator(RandomOperator):
         super().__init__(facts)
         self._generator = SiteManifestGenerator(self._rng, list(facts.devices.values()))
 
+    def deploy_twice(self) -> None:
+        """Start a rollout at one site, and supersede it with one that starts at another."""
+        facts = self._facts
+        sites = sorted({facts.devices[each.node].site for each in facts.runs("shop")})
+        if not sites:
+            return
+        self._rng.shuffle(sites)
+        original = self._manifests["shop"]
+        first = self._generator.edit_in_site_waves(original, sites[0])
+        self._deploy("edit", first)
+        facts.simulation.run(facts.now + self._rng.uniform(3.0, 18.0))
+        second = self._generator.edit_in_site_waves(self._rng.choice([original, first]), sites[-1])
+        self._deploy("edit", second)
+
     def _deploy(self, feature: str, table: Table) -> None:
         for secret in table.get("secret", ()):
             self._provide_values(table["name"], secret)

@@ -1,0 +1,124 @@
+"""A second deploy arrives while the sites run different revisions."""
+
+from itertools import pairwise
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.names import workload_of
+from edge.sim import network
+from edge.sim.device.runtime import ContainerRun
+from tests.sim import test_site_needs
+from tests.sim.test_commands import run
+from tests.sim.test_site_needs import NORTH, PER_SITE, disconnect, run_until, runs
+from tests.sim.test_site_rollout_edits import deploy
+
+SITES = {"north": 3, "south": 1, "west": 1}
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [SITES], indirect=True, ids=[""])]
+world = test_site_needs.world
+STRICT = PER_SITE | {"failover": "strict"}
+DATA = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
+EDITS = {
+    "restored": ("store ctl", "ctl", "store control"),
+    "added": ("ctl", "store ctl", "ctl"),
+    "renamed-twice": ("store ctl", "store control", "store oven"),
+    "renamed-back": ("store ctl", "store control", "store ctl"),
+}
+
+
+def containers(world, nodes=NORTH) -> list[ContainerRun]:
+    return [each for each in world.container_runs if each.is_running and each.node in nodes]
+
+
+def revisions(world, nodes=NORTH) -> list[tuple[str, int]]:
+    return sorted((workload_of(each.slot), each.version) for each in containers(world, nodes))
+
+
+def all_at(revision: int, workloads) -> list[tuple[str, int]]:
+    return [(name, revision) for name in sorted(workloads)]
+
+
+def start_rollout(world, revision: int, workloads, site: str, together: bool) -> None:
+    image = {"image": f"registry.example/app:{revision}"}
+    rollout = {"waves_by": "site", "waves": [f"site={site}", "100%"], "healthy_for": "5s"}
+    settings = {"rollout": rollout, "together": together and len(workloads) > 1}
+    deploy(world, {name: e | image for name, e in workloads.items()}, settings, "--timeout 1s")
+
+
+def supersede(world, manifests, *, together: bool = False) -> None:
+    """Leave the north on revision 2, in a paused rollout from revision 1 to 3."""
+    first, second, third = manifests
+    start_rollout(world, 1, first, "north", together)
+    start_rollout(world.run_for(20), 2, second, "north", together)
+    run_until(world, lambda: set(revisions(world)) >= set(all_at(2, second)))
+    assert run(world, "rollout pause shop") == ExitCode.OK
+    assert revisions(world.run_for(10)) == all_at(2, second)
+    before = containers(world)
+    start_rollout(world, 3, third, "south", together)
+    assert run(world, "rollout pause shop") == ExitCode.OK
+    assert world.monitor.signed["shop", 3].fallback == 1
+    assert containers(world.run_for(20)) == before
+
+
+def finish(world, workloads, action: str = "resume") -> None:
+    run(world, f"rollout {action} shop")
+    expected = all_at(3 if action == "resume" else 1, workloads)
+    run_until(world, lambda: revisions(world) == revisions(world, ["n4"]) == expected)
+    before = containers(world)
+    assert containers(world.run_for(20)) == before
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("edit", EDITS)
+def test_site_keeps_its_revision_until_its_wave_even_in_a_failover(world, edit, together) -> None:
+    manifests = [dict.fromkeys(names.split(), STRICT) for names in EDITS[edit]]
+    supersede(world, manifests, together=together)
+    owner = world.nodes[containers(world)[-1].node]
+    owner.cut_power()
+    assert revisions(world.run_for(25)) == all_at(2, manifests[1])
+    before = containers(world)
+    owner.boot()
+    assert containers(world.run_for(20)) == before
+    finish(world, manifests[2])
+
+
+@pytest.mark.parametrize("action", ["resume", "abort"])
+def test_strict_workload_that_is_renamed_back_never_runs_under_both_names(world, action) -> None:
+    assert run(world, "node label n5 role=db") == ExitCode.OK
+    pinned = STRICT | {"require": {"role": "db"}}
+    supersede(world, [{name: pinned} for name in ("old", "new", "old")])
+    finish(world, ["old"], action)
+    local = [each for each in world.container_runs if each.node in NORTH]
+    assert [workload_of(each.slot) for each in local] == ["old", "new", "old"]
+    assert all(first.ended_at <= second.began_at for first, second in pairwise(local))
+
+
+@pytest.mark.parametrize("other", ["available", "none"])
+def test_replica_that_is_strict_only_in_its_own_revision_runs_once(world, other) -> None:
+    supersede(world, [{"db": PER_SITE | {"failover": mode}} for mode in (other, "strict", other)])
+    (old,) = containers(world)
+    world.network.cut_links(network.links_of_host(old.node, [*world.nodes, network.BROKER]))
+    (new,) = containers(world.run_for(30))
+    assert old.ended_at <= new.began_at
+    assert new.version == 2
+
+
+def test_data_of_a_superseded_revision_fails_over_without_the_hub(world) -> None:
+    web = {"web": STRICT}
+    supersede(world, [web, web | {"db": STRICT | DATA}, web])
+    owner = world.nodes[runs(world, "db")[-1].node]
+    rows = set(owner.storage.volumes["shop", "data"].files.rows)
+    disconnect(world)
+    owner.cut_power()
+    assert revisions(world.run_for(30)) == all_at(2, ["db", "web"])
+    standby = world.nodes[runs(world, "db")[-1].node]
+    assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
+
+
+def test_removed_workload_stops_when_an_existing_one_takes_its_volume(world) -> None:
+    assert run(world, "node label n5 role=db") == ExitCode.OK
+    plain = STRICT | {"require": {"role": "db"}}
+    writer = plain | {"volumes": ["data:/data"]}
+    supersede(world, [{"db": plain}, {"db": plain, "api": writer}, {"db": writer}])
+    finish(world, ["db"])
+    assert runs(world, "api")[-1].ended_at <= runs(world, "db")[-1].began_at
