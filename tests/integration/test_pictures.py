@@ -190,6 +190,7 @@ def test_takes_screenshots(fleet):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 def test_takes_screenshots_of_charts(tmp_path):
     folder = Path(os.environ.get("TUTTI_PICTURES") or tmp_path)
     with chart_fleet(tmp_path) as rooms:

@@ -11,13 +11,17 @@ from edge.telemetry.messages import BUFFERED_TOPIC_SUFFIX
 from tests.support.browser import DESK, PHONE
 from tests.support.chart_fleet import DAY, WINDOW, chart_fleet
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 UTC_OFFSET = 19_800
 NO_VALUES = ["\N{EN DASH}"] * 3
 ROWS = ".legend tbody tr"
 VALUES = ".legend tbody td"
 NAMES = ".legend bdi"
+IS_PAINTED = """dot => {
+  const { x, y } = dot.getBoundingClientRect();
+  return document.elementFromPoint(x - 2, y) === dot;
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +69,7 @@ def test_no_data_and_then_one_point_without_a_reload(fleet, look):
     fleet.send("new/mqtt~north", {"": {0: 21.5}})
     page.clock.fast_forward("01:00")
     expect(page.locator(VALUES)).to_have_text(["21.5", "21", "22"])
-    expect(page.locator(".ends")).to_be_visible()
+    assert page.locator(".ends").evaluate(IS_PAINTED)
     page.hover(".plot", position=position(page, fleet.newest))
     hub_time = time.strftime("%H:%M", time.gmtime(fleet.newest + UTC_OFFSET))
     expect(page.locator(".legend thead")).to_contain_text(hub_time)
