@@ -21,6 +21,7 @@ name = "{name}"
 image = "{registry}/web:1"
 every = "site"
 telemetry = true
+stale_after = "30m"
 
 [workload.mqtt.alerts.thawing]
 metric = "temp_c"
@@ -70,18 +71,24 @@ class ChartFleet:
         self.devices.complete(device.send_series(msgspec.json.encode(batch)))
         self.hub.until("the batch is stored", lambda: device.received["stored"] > before)
 
+    def wait_for_alert(self, deployment: str) -> None:
+        def is_alerting() -> bool:
+            return "above" in self.hub.edgectl("metrics", deployment, code=None).stdout
+
+        self.hub.until("a series is above its limit", is_alerting)
+
     def add_cold_rooms(self) -> None:
         """Deploy ``cold``: a freezer is thawing, a door was open, and one site lost its power."""
         self.deploy("cold")
         thawing = {age: 13 * (1 - math.exp((age - 30) / 16)) for age in range(30)}
-        open_door = {age: 5.5 * math.exp(-(((age - 180) / 4) ** 2)) for age in DAY}
+        open_door = {age: 2.8 * math.exp(-(((age - 180) / 4) ** 2)) for age in DAY}
         noise = Random(1)
         for site, sensor, level, rise in (
             ("north", "freezer-1", -19, thawing),
             ("north", "freezer-2", -22.5, {}),
-            ("north", "fridge-1", 4.8, open_door),
+            ("north", "fridge-1", 4, open_door),
             ("south", "freezer-1", -26, {}),
-            ("south", "fridge-1", 1.5, {}),
+            ("south", "fridge-1", 1, {}),
         ):
             period = noise.uniform(2.5, 4)
             curve = {
@@ -90,6 +97,7 @@ class ChartFleet:
                 if site == "north" or not 100 < age < 125
             }
             self.send(f"cold/mqtt~{site}", {sensor: curve})
+        self.wait_for_alert("cold")
 
 
 @contextmanager

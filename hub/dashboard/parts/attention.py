@@ -39,6 +39,7 @@ STATE_KINDS = frozenset(
 OUTAGE_KINDS = frozenset({Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING})
 SYMPTOM_KINDS = OUTAGE_KINDS | {Kind.SITE_UNREACHABLE, Kind.REPLICA_UNREACHABLE}
 """Problems that follow from those of single devices or replicas, which are listed instead."""
+SENSOR_TITLES = {"metric-limit": "Readings out of range", "metric-missing": "Readings missing"}
 BADGE_BY_KIND: dict[Kind, Badge] = {
     Kind.NO_MATCHING_DEVICE: "down",
     Kind.ADDRESS_DOWN: "down",
@@ -325,6 +326,9 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
         advice=_format_advice(alert.advice),
         devices=frozenset(each.node for each in subjects if each.node),
     )
+    if title := SENSOR_TITLES.get(alert.kind):
+        place = f" at {join_truncated(alert.sites)}" if alert.sites else ""
+        item = replace(item, title=title + place)
     return replace(item, badge="busy", advice="") if alert.is_resolving else item
 
 

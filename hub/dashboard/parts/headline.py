@@ -10,6 +10,7 @@ from edge.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts.attention import SENSOR_TITLES
 from hub.dashboard.parts.times import format_duration
 
 UNREACHABLE_BADGES: frozenset[Badge] = frozenset({"offline", "isolated"})
@@ -64,9 +65,18 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         return FleetHeadline(title=unknown, text=text, tab="unreachable")
     is_all_known = not down and not badges.get("offline")
     title = "No replicas are down." if is_all_known else "No replicas are down outside maintenance."
+    sensors = _sensor_headline(snapshot)
+    title = sensors or title
     if snapshot.pending_devices:
         title += f" {pluralise(len(snapshot.pending_devices), 'device')} awaiting approval."
-    return FleetHeadline(title=title, text=text, tab="healthy")
+    return FleetHeadline(title=title, text=text, tab="sensor alert" if sensors else "healthy")
+
+
+def _sensor_headline(snapshot: DashboardSnapshot) -> str:
+    """Name the worst kind of sensor alert outside maintenance; "" for none."""
+    active = (each for each in snapshot.extras.alerts if not each.is_resolving)
+    kinds = {e.kind for e in active if not e.sites or set(e.sites) - snapshot.maintenance.keys()}
+    return next((f"{title}." for kind, title in SENSOR_TITLES.items() if kind in kinds), "")
 
 
 def _unreachable_headline(snapshot: DashboardSnapshot, devices: Sequence[DeviceSummary]) -> str:

@@ -109,7 +109,8 @@ def test_100_sensors_are_paged_with_the_alert_first(fleet, look):
     levels = {f"freezer-{number}": -17 - number % 9 for number in range(1, 101)}
     levels["freezer-77"] = -3
     fleet.send("many/mqtt~south", {k: {2: v, 1: v - 1, 0: v} for k, v in levels.items()})
-    look("/deployments/many?range=1h", PHONE)
+    fleet.wait_for_alert("many")
+    look("/deployments/many?range=1h", PHONE, color_scheme="dark")
     page = look("/deployments/many?range=1h")
     names = page.locator(NAMES).all_inner_texts()
     for number in range(2, 14):
@@ -159,6 +160,7 @@ def test_device_page_has_its_sensors_and_its_own_metrics(fleet, look):
         payload = json.dumps({"at": fleet.newest - age * WINDOW, **values, **traffic}).encode()
         device = fleet.devices.puppets["north-1"]
         fleet.devices.complete(device.tell(BUFFERED_TOPIC_SUFFIX, payload))
+    fleet.send("other/mqtt~north", {"cellar": {0: 3}})  # its answer follows the messages above
     page = look("/nodes/north-1?series=cold&range=1h")
     expect(page.locator(".chart")).to_have_count(5)
     expect(page.locator("#chart-1").locator(ROWS)).to_have_count(3)
@@ -166,6 +168,7 @@ def test_device_page_has_its_sensors_and_its_own_metrics(fleet, look):
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_site_page_and_wall_display(look, theme):
+    look("/deployments/cold?range=7d", PHONE, color_scheme=theme)
     site = look("/sites/south?series=cold", PHONE, color_scheme=theme)
     expect(site.locator(NAMES)).to_have_text(["freezer-1", "fridge-1"])
     wall = look("/wall", {"width": 1920, "height": 1080}, color_scheme=theme)

@@ -1,5 +1,8 @@
 from math import inf
 
+from msgspec.structs import replace
+
+from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.parts import headline
@@ -23,6 +26,15 @@ def test_title_summarises_the_fleet() -> None:
     waiting = corner_shops.healthy_fleet()
     waiting.queue("store-45-gate", "store-45")
     assert title(waiting) == "No replicas are down. 1 device awaiting approval."
+
+
+def test_fleet_with_a_sensor_alert_is_healthy_only_during_maintenance() -> None:
+    alert = AlertRow(id="a", kind="metric-limit", text="", began_at=1, sites=("store-1",))
+    healthy = snapshot_of(corner_shops.healthy_fleet(1))
+    alerting = replace(healthy, extras=DashboardExtras(alerts=(alert,)))
+    silenced = replace(alerting, maintenance={"store-1": inf})
+    assert headline.fleet_headline(alerting).title != headline.fleet_headline(healthy).title
+    assert headline.fleet_headline(silenced) == headline.fleet_headline(healthy)
 
 
 def test_hub_without_a_broker_connection_shows_all_offline() -> None:
