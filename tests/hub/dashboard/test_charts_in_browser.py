@@ -82,7 +82,8 @@ def test_time_range_works_without_scripts(look):
     page.click("#earlier")
     expect(page.locator(".no-data")).to_be_visible()
     look(page.url)
-    page.click("#latest")
+    page.click("#later")
+    expect(page.locator("#latest")).to_have_count(0)
     expect(page.locator("#range-7d")).to_have_attribute("aria-current", "true")
     expect(page.locator(".limit")).to_have_count(2)
 
@@ -138,6 +139,9 @@ def test_updates_keep_the_range_page_hover_and_typed_text(fleet, look):
     expect(page.locator(VALUES)).to_have_text(["10", "9.5", "10.5"])
     expect(page.locator("#range-1h")).to_have_attribute("aria-current", "true")
     expect(page.locator("#series:focus")).to_have_value("unfinished")
+    page.route(lambda url: url == page.url, lambda route: route.fulfill(body="an error page"))
+    page.clock.fast_forward("01:00")
+    expect(page.locator("#metrics.outdated .chart")).to_be_visible()
 
 
 def test_markup_in_a_sensor_name_is_text(fleet, look):
