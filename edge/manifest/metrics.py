@@ -134,7 +134,7 @@ def _require(table: TomlTable, key: str, example: str) -> None:
 
 
 def _parse_topic(value: object) -> str:
-    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have metrics
+    from edge.model import mqtt_trigger  # noqa: PLC0415 - few manifests have metrics
 
     url = _parse_literal(value)
     topic = mqtt_trigger.parse_trigger_url(url).topic

@@ -168,7 +168,7 @@ def _check_brokers(workload: Workload, drafts: list[Draft], place: Place) -> Non
 
 def _broker_problem(workload: Workload, url: str, drafts: list[Draft]) -> str:
     """Return why a workload's subscription could never reach its broker, or ""."""
-    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a subscription
+    from edge.model import mqtt_trigger  # noqa: PLC0415 - few manifests have a subscription
 
     source = mqtt_trigger.parse_trigger_url(url)
     host = source.host

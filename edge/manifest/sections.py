@@ -317,7 +317,7 @@ def _need(value: object) -> str:
 
 
 def _topic(value: object) -> str:
-    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
+    from edge.model import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
 
     text = scalars.parse_text(value)
     mqtt_trigger.parse_trigger_url(text)

@@ -23,9 +23,9 @@ class Collect(Value, frozen=True):
 
     def __post_init__(self) -> None:
         """Reject a malformed URL while decoding, so that no daemon fails on it later."""
-        from edge.runs import mqtt_trigger  # noqa: PLC0415 - few deployments have metrics
+        from edge.model.mqtt_trigger import parse_trigger_url  # noqa: PLC0415 - rarely needed
 
-        mqtt_trigger.parse_trigger_url(self.topic)
+        parse_trigger_url(self.topic)
 
 
 class AlertRule(Value, frozen=True):

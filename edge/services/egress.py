@@ -13,9 +13,8 @@ from msgspec import Struct, field
 
 from edge.documents import Deployment
 from edge.errors import TrustError
-from edge.model import Health, Port, Workload
+from edge.model import Health, Port, Workload, mqtt_trigger
 from edge.placement import ports
-from edge.runs import mqtt_trigger
 from edge.services import addresses, policy, zones
 
 LOOPBACK = "127.0.0.1"

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from edge import tls
 from edge.errors import ConfigError, TrustError
+from edge.model.mqtt_trigger import MqttTriggerSource
 from edge.mqtt.connection import MqttLogin
-from edge.runs.mqtt_trigger import MqttTriggerSource
 
 MAX_PASSWORD_BYTES = 65_535
 """The longest password that MQTT allows."""

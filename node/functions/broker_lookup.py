@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from edge.runs.mqtt_trigger import MqttTriggerSource
+from edge.model.mqtt_trigger import MqttTriggerSource
 from edge.services.policy import ServiceRecord
 from node.network.nft_table import LB_BUCKET_PACKET_MARK, TEST_CONNECTION_MARK, NftTable
 

@@ -5,9 +5,8 @@ from functools import partial
 
 from msgspec import Struct
 
-from edge.model import Run
+from edge.model import Run, mqtt_trigger
 from edge.model.metrics import Collect
-from edge.runs import mqtt_trigger
 from edge.services import policy
 from node.containers.replica import Replica
 from node.desired.agent import Agent

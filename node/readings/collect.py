@@ -8,8 +8,8 @@ from typing import NamedTuple
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.model import mqtt_trigger
 from edge.model.metrics import Collect
-from edge.runs import mqtt_trigger
 from edge.services.egress import EgressPolicy, Endpoint
 from edge.telemetry import sources
 from node.containers.replica import Container, Replica

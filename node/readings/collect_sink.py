@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from edge.model import mqtt_trigger
 from edge.model.metrics import Collect
 from edge.mqtt.client import MqttClient, MqttMessage, MqttSettings, PublishResult
 from edge.mqtt.filtered_socket import FilteredSocket
 from edge.mqtt.flood_filter import TOPIC_BUDGET, FloodFilter
-from edge.runs import mqtt_trigger
 from edge.telemetry.series import SeriesKey
 from edge.units import KIB, MINUTE
 from node.readings import collect_payloads

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from edge.model.metrics import Collect
-from edge.runs.mqtt_trigger import parse_trigger_url
+from edge.model.mqtt_trigger import parse_trigger_url
 from edge.services.egress import EgressPolicy
 from edge.units import MIB
 from node.functions.broker_access import BrokerAccess

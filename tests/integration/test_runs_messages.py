@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from edge.model import MESSAGE_MAX
-from edge.runs.mqtt_trigger import parse_trigger_url
+from edge.model.mqtt_trigger import parse_trigger_url
 from edge.services.egress import EgressPolicy
 from edge.units import DAY
 from node.functions.broker_access import BrokerAccess

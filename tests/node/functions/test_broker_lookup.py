@@ -3,7 +3,7 @@
 import pytest
 
 from edge.model import Serve
-from edge.runs.mqtt_trigger import MqttTriggerSource
+from edge.model.mqtt_trigger import MqttTriggerSource
 from edge.services.policy import Service, ServiceRecord
 from node.functions import broker_lookup
 from node.network.nft_table import TEST_CONNECTION_MARK

@@ -2,8 +2,8 @@
 
 import pytest
 
-from edge.runs import mqtt_trigger
-from edge.runs.mqtt_trigger import MqttTriggerSource
+from edge.model import mqtt_trigger
+from edge.model.mqtt_trigger import MqttTriggerSource
 
 
 @pytest.mark.parametrize(
