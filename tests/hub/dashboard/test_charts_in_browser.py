@@ -5,6 +5,7 @@ import math
 import time
 
 import pytest
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from edge.telemetry.messages import BUFFERED_TOPIC_SUFFIX
@@ -178,3 +179,10 @@ def test_site_page_and_wall_display(look, theme):
     wall = look("/wall", {"width": 1920, "height": 1080}, color_scheme=theme)
     expect(wall.locator(ROWS)).to_have_count(5)
     expect(wall.locator(".chart")).to_be_in_viewport(ratio=1)
+
+
+@pytest.mark.parametrize("theme", ["light", "dark"])
+def test_charts_are_accessible_on_a_narrow_phone(look, theme):
+    page = look("/nodes/north-1", {"width": 320, "height": 640}, color_scheme=theme)
+    result = Axe().run(page)
+    assert not result.violations_count, result.generate_report()
