@@ -186,10 +186,14 @@ def test_removal_survives_a_power_cut(machine):
 
 
 def test_unsynced_write_is_lost_in_a_simulated_cut(machine):
-    """This shows that the other tests can fail."""
-    (machine.disk / "file").write_bytes(b"plain")
-    with machine.booted() as disk:
-        assert files.read(disk / "file", at_most=AT_MOST) != b"plain"
+    """This shows that the other tests can fail. Any program's sync(2) saves a single write."""
+
+    def is_lost(name):
+        (machine.disk / name).write_bytes(b"plain")
+        with machine.booted() as disk:
+            return files.read(disk / name, at_most=AT_MOST) != b"plain"
+
+    assert any(is_lost(name) for name in ("first", "second", "third"))
 
 
 @pytest.fixture
