@@ -1,5 +1,6 @@
-"""The commands of docs/start/tutorial.md and of docs/examples, run verbatim in a new lab."""
+"""The commands of the tutorials and of docs/examples, run verbatim in a new lab."""
 
+import csv
 import os
 import re
 import shutil
@@ -25,6 +26,12 @@ edgectl exec hello/web.2 -- sh -c 'wget -T 20 -q -O /dev/null http://web/'
 """The lab image's tools work, including the wget option that crashes in Debian 12's BusyBox."""
 FAILOVER_CHECK = """\
 until [ "$(edgectl ps | grep -v " $holder  *lab " | grep -c ' healthy ')" = 2 ]; do sleep 1; done
+"""
+CHART_CHECK = """\
+link=$(edgectl lab status 2>&1 | grep -o 'http://127[^ ]*')
+curl -sS -c cookies -o /dev/null "$link"
+curl -sSf -b cookies -o page.html "$(echo "$link" | cut -d/ -f1-3)/deployments/cold"
+cp page.html temperatures.csv notifications.txt "$OLDPWD"
 """
 REPLACE_PODMAN = """\
 unset EDGE_LAB_PODMAN EDGE_BUILDER
@@ -79,6 +86,24 @@ def test_tutorial_commands_work_verbatim(tmp_path: Path, podman: str) -> None:
     after_rollback = output.partition("exit code 6")[2].splitlines()
     revisions = {line.split()[1] for line in after_rollback if line.startswith("hello/web.")}
     assert revisions == {"2"}
+
+
+def test_cold_rooms_tutorial_leads_to_a_chart_and_a_notification(tmp_path: Path) -> None:
+    (tmp_path / "docs").symlink_to(manual.DOCS)
+    script = shell_commands((manual.DOCS / "start/cold-rooms.md").read_text())
+    script = script.replace("mktemp -d", f"mktemp -d -p {tmp_path}")
+    output = run_isolated(
+        script.replace("edgectl lab down", f"{CHART_CHECK}edgectl lab down"), tmp_path
+    )
+    print(output)
+    assert "metric-limit" in output
+    (notification,) = (tmp_path / "notifications.txt").read_text().splitlines()
+    assert notification.startswith("alert.began")
+    rows = list(csv.DictReader((tmp_path / "temperatures.csv").read_text().splitlines()))
+    assert {row["sensor"] for row in rows if float(row["max"]) >= 6} == {"freezer-1"}
+    assert {row["sensor"] for row in rows} == {"freezer-1", "fridge-1"}
+    charts = re.findall(r"<figure.*?</figure>", (tmp_path / "page.html").read_text(), re.DOTALL)
+    assert any("<svg" in each and "freezer-1" in each and "fridge-1" in each for each in charts)
 
 
 def test_examples_run_in_a_new_lab_or_say_what_they_need(tmp_path: Path) -> None:
