@@ -95,7 +95,6 @@ def test_cold_rooms_tutorial_leads_to_a_chart_and_a_notification(tmp_path: Path)
     output = run_isolated(
         script.replace("edgectl lab down", f"{CHART_CHECK}edgectl lab down"), tmp_path
     )
-    print(output)
     assert "metric-limit" in output
     (notification,) = (tmp_path / "notifications.txt").read_text().splitlines()
     assert notification.startswith("alert.began")

@@ -399,7 +399,7 @@ EXHAUSTIVE_PARTS = {
         ("node/reboot",),
     ),
     "tutorials": Part(
-        8,
+        12,
         "tutorials and README",
         integration("tutorial first_fleet readme"),
         ("README.md", "docs/start", "edge/ctl/commands"),
@@ -418,6 +418,12 @@ EXHAUSTIVE_PARTS = {
     ),
     "chaos": Part(
         15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
+    ),
+    "cold-rooms": Part(
+        30,
+        "the example cold rooms, through outages of the uplink and the hub",
+        integration("cold_rooms"),
+        ("docs/examples/cold-rooms", "node/readings", "hub/series", "hub/alerts"),
     ),
     "shop": Part(
         15,

@@ -120,10 +120,11 @@ RELEASE_PARTS = {
     ),
     "release-interop": Part(
         15,
-        "the tutorial, a Compose stack, Prometheus and an MQTT client",
+        "the tutorials, a Compose stack, Prometheus and an MQTT client",
         (
             *on_labs(
                 "tutorial::tutorial_commands_work_verbatim[podman5]",
+                "tutorial::cold_rooms_tutorial_leads_to_a_chart_and_a_notification",
                 "readme",
                 "first_fleet",
             ),
