@@ -3,12 +3,15 @@
 import csv
 import json
 import shutil
+import time
 from collections.abc import Iterator
 
 import pytest
 
+from edge.units import MIB
+from tests.integration.test_collect_messages import FLOODS, resident_bytes, send
 from tests.integration.test_functions import fill
-from tests.support import site_broker
+from tests.support import manual_node, mqtt_packets, site_broker
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -42,6 +45,19 @@ ca_file = "/ca.pem"
 topic = "mqtt://LAN_ADDRESS/shellies/+/sensor/temperature"
 values = { temp_c = "." }
 """
+FLOODED = """
+name = "flooded"
+
+[workload.mqtt]
+image = "REGISTRY/sensor-broker:1"
+user = "1000"
+failover = "strict"
+serves = [1883]
+ports = ["1885:1883"]
+collect = [{ topic = "mqtt://mqtt/z/+", values = { t = "t" } }]
+"""
+FLOOD_SECONDS = 12
+"""Longer than a lease."""
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +101,28 @@ def wait_for_sensors(lab: Lab, target: str, *sensors: str) -> None:
         return {row["sensor"] for row in lab.rows_or_none("metrics", target)} >= set(sensors)
 
     wait(have_arrived, f"the readings of {sensors}", within=180, every=3)
+
+
+def test_floods_cost_no_lease_heartbeat_or_memory(lab: Lab) -> None:
+    lab.edgectl("deploy", lab.manifest("flooded", FLOODED), "--yes")
+    (replica,) = lab.rows("ps", "flooded")
+    node = replica["node"]
+    container = lab.containers(node, "flooded")
+    wait(lambda: " collect " in lab.run(node, f"podman logs {container[0]} 2>&1"), "a subscription")
+    daemon = manual_node.daemon(lab, node)
+    before = resident_bytes(daemon)
+    for kind, make_flood in FLOODS.items():
+        packets = (*make_flood(), mqtt_packets.publish(f"z/{kind}", b'{"t":1}'))
+        end = time.monotonic() + FLOOD_SECONDS
+        send(1885, packets[-1], host=lab.address(node))
+        while time.monotonic() < end:
+            send(1885, *packets, host=lab.address(node))
+        assert resident_bytes(daemon) - before < 8 * MIB
+    wait_for_sensors(lab, "flooded", "loud", *FLOODS)
+    assert lab.containers(node, "flooded") == container
+    events = map(json.loads, lab.edgectl("events", "--after=0", "-o", "json").stdout.splitlines())
+    assert {each["kind"] for each in events}.isdisjoint({"dead", "unknown"})
+    lab.edgectl("delete", "flooded", "--yes")
 
 
 def test_readings_follow_the_broker(lab: Lab) -> None:

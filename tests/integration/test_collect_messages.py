@@ -58,17 +58,17 @@ async def collecting(port, url="mqtt://broker/z/+", **access):
         task.cancel()
 
 
-def send(port, *packets):
+def send(port, *packets, host=HOST):
     """Return when the broker has handled the packets."""
-    with socket.create_connection((HOST, port), timeout=60) as sensor:
+    with socket.create_connection((host, port), timeout=60) as sensor:
         for packet in (mqtt_packets.CONNECT, *packets, mqtt_packets.PING_REQUEST):
             sensor.sendall(packet)
         with sensor.makefile("rb") as answers:
             assert answers.read(6).endswith(mqtt_packets.PING_RESPONSE)
 
 
-def resident_bytes():
-    return int(Path("/proc/self/statm").read_text().split()[1]) * 4096
+def resident_bytes(pid="self"):
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
 
 
 @pytest.mark.parametrize("scheme", ["mqtt", "mqtts"])
