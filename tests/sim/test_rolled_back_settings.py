@@ -217,3 +217,12 @@ def test_deploy_fails_if_a_drained_device_keeps_the_old_revision(world) -> None:
     assert deploy(world, update, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
     assert run(world, "deploy shop.toml --yes --allow-unplaced") == ExitCode.OK
     assert deploy(world, update, rollout=ROLLOUT, sites=["a"]) == ExitCode.OK
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_deploy_fails_if_a_drained_device_keeps_a_crashing_replica(world) -> None:
+    db = SERVICE | {"every": "site"}
+    values = {"fault": "", "site": {"b": {"fault": "crash"}}}
+    assert deploy(world, {"db": db | {"env": {"SIM_FAULT": "@{fault}"}}}, values=values)
+    assert run(world, "node drain n2") == ExitCode.OK
+    assert deploy(world, {"db": db}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED

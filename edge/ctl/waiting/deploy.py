@@ -131,7 +131,7 @@ class Update(RevisionStep, kw_only=True):
         omitted = [
             f"{row.replica} stays at revision {row.wanted} on {row.node}"
             for row in status.replicas
-            if row.healthy and 0 < row.wanted < view.version and row.slot not in covered
+            if row.state != "unknown" and 0 < row.wanted < view.version and row.slot not in covered
             if any(_requires_replica(each, row) for each in self.deployment.workloads)
         ]
         why = f"{join_truncated(omitted)}; see `edgectl ps {status.name}`"
