@@ -64,6 +64,18 @@ def test_rotation_is_not_confirmed_for_a_workload_that_only_the_rollback_has(wor
     assert run(world, set_secret) == ExitCode.OK
 
 
+def test_repeating_an_unconfirmed_rotation_from_a_folder_does_not_confirm_it(world) -> None:
+    user = SERVICE | {"secrets": {"token": "$TOKEN"}}
+    secret = {"token": {"per": "site"}}
+    assert run(world, "secret generate shop/token --site a") == ExitCode.OK
+    assert deploy(world, {"db": user}, secret=secret) == ExitCode.OK
+    assert deploy(world, {"web": user | CRASH}, secret=secret, rollout=ROLLOUT) != ExitCode.OK
+    Path("tokens").mkdir()
+    Path("tokens/a").write_text("new")
+    set_secret = "secret set shop/token --from-folder tokens --yes --timeout 60s"
+    assert [run(world, set_secret) for _ in range(2)] == [ExitCode.ROLLOUT_FAILED] * 2
+
+
 def test_job_whose_last_run_failed_keeps_its_revision_after_a_failover(world) -> None:
     job = {"image": SERVICE["image"], "run": {"at": "* * * * *"}} | CRASH
     assert deploy(world, {"db": SERVICE}) == ExitCode.OK

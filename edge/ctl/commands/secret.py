@@ -246,11 +246,12 @@ def _report_rotation(
     for line in rotation_status.describe_effects(deployment, affected):
         terminal.print_message(line)
     _require_delivered(result)
-    _check_older_users(fleet, deployment, sent, is_waiting=is_waiting)
+    names = set(result.sealed)  # with unchanged values, so that a repeated command checks them too
+    _check_older_users(fleet, deployment, names, is_waiting=is_waiting)
     if affected and not is_waiting:
         command = f"edgectl rollout watch {deployment.name}"
         terminal.print_message(f"to wait for the result, run `{command}`")
-    return _replicas_using(fleet, deployment, set(result.sealed), replicas)
+    return _replicas_using(fleet, deployment, names, replicas)
 
 
 def _replicas_using(
