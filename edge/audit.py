@@ -104,10 +104,11 @@ def sign_document(document: Document, signer: Signer) -> bytes:
     return envelope.encode(replace(sealed, signatures=sealed.signatures + record.signatures))
 
 
-def extract_secret_record(secret: Secret, sealed: envelope.Envelope) -> bytes:
-    """Return the record that a secret's signer added to its envelope, or b""."""
+def extract_secret_record(
+    secret: Secret, sealed: envelope.Envelope, signers: frozenset[str]
+) -> bytes:
+    """Return the record that a secret's verified ``signers`` added to its envelope, or b""."""
     body = msgspec.json.encode(summarise_secret(secret))
-    signers = envelope.signers(sealed)
     record = envelope.decode(envelope.sign(RECORD_TYPE, body, ()))
     valid = tuple(
         signature
@@ -115,4 +116,4 @@ def extract_secret_record(secret: Secret, sealed: envelope.Envelope) -> bytes:
         if envelope.signers(replace(record, signatures=(signature,))) & signers
     )
     record = replace(record, signatures=valid)
-    return envelope.encode(record) if valid and envelope.signers(record) == signers else b""
+    return envelope.encode(record) if valid and {each.keyid for each in valid} == signers else b""

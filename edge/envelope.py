@@ -131,8 +131,13 @@ def signers(envelope: Envelope) -> frozenset[str]:
 
 def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
     signed = pre_authentication(envelope.payload_type, body)
-    valid = (sig for sig in envelope.signatures if sealing.is_signed(sig.keyid, signed, sig.sig))
-    return frozenset(signature.keyid for signature in valid)
+    valid: set[str] = set()
+    for signature in envelope.signatures:
+        key = signature.keyid
+        # A secret has a second signature from the same key; see `edge.audit`.
+        if key not in valid and sealing.is_signed(key, signed, signature.sig):
+            valid.add(key)
+    return frozenset(valid)
 
 
 class Bundle(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -20,7 +20,15 @@ SEED_BYTES = 32
 KEY_TEXT = re.compile(KEY_SPELLING)
 _FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _TO_URL_SAFE = bytes.maketrans(b"+/", b"-_")
-_ANY_SCALAR = bytes(range(SEED_BYTES))
+_FIELD_PRIME = 2**255 - 19
+_LOW_ORDER_POINTS = (
+    0,
+    1,
+    325606250916557431795983626356110631294008115727848805560023387167927233504,
+    39382357235489614581723060781553021112529911719440698176882885853963445705823,
+    _FIELD_PRIME - 1,
+)
+"""All of them, on Curve25519 and its twist. Source: https://cr.yp.to/ecdh.html#validate."""
 
 
 def to_text(data: bytes) -> str:
@@ -183,11 +191,8 @@ def can_seal(public: str) -> bool:
     """
     if not is_key(public):
         return False
-    try:
-        sodium.crypto_scalarmult(_ANY_SCALAR, from_text(public))
-    except CryptoError:
-        return False
-    return True
+    point = int.from_bytes(from_text(public), "little") % 2**255  # X25519 ignores the top bit
+    return point % _FIELD_PRIME not in _LOW_ORDER_POINTS
 
 
 def is_signed(public: str, message: bytes, signature: str) -> bool:

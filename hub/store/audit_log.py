@@ -101,14 +101,15 @@ def _entry(
     key: str, row: DocumentRow, sealed: envelope.Envelope, document: Document
 ) -> dict[str, Any]:
     data = row.envelope
+    signers = envelope.signers(sealed)
     if isinstance(document, Secret) and not document.is_removed:
-        data = audit.extract_secret_record(document, sealed)
+        data = audit.extract_secret_record(document, sealed, signers)
     item = AuditItem(
         at=row.at,
         stream=row.stream,
         version=getattr(document, "version", 0),
         deployment=stream_deployment(row.stream),
-        operator=" ".join(sorted(envelope.signers(sealed))),
+        operator=" ".join(sorted(signers)),
         envelope=data.decode(),
     )
     return _columns(item, key=key, digest=row.digest)

@@ -207,3 +207,15 @@ def test_field_names_follow_dsse():
     }
     assert msgspec.json.decode(envelope.encode(whole), type=Envelope) == whole
     assert sealing.to_text(b"") == ""
+
+
+def test_a_key_counts_if_any_of_its_signatures_is_valid():
+    sealed = envelope.decode(SIGNED)
+    valid, other = sealed.signatures
+    invalid = Signature(keyid=valid.keyid, sig=other.sig)
+
+    def signers(*signatures):
+        return envelope.signers(msgspec.structs.replace(sealed, signatures=signatures))
+
+    assert signers(valid, invalid) == signers(invalid, valid) == {valid.keyid}
+    assert not signers(invalid, invalid)

@@ -107,9 +107,10 @@ def test_a_corrupted_box_does_not_open(data):
 
 
 @pytest.mark.parametrize("point", LOW_ORDER)
-def test_refuses_to_seal_to_a_low_order_key(point):
+@pytest.mark.parametrize("top_bit", [0, 2**255])
+def test_refuses_to_seal_to_a_low_order_key(point, top_bit):
     """Anyone would know the shared secret, and a member may list any bytes as its key."""
-    public = sealing.to_text(point.to_bytes(32, "little"))
+    public = sealing.to_text((point | top_bit).to_bytes(32, "little"))
     assert not sealing.can_seal(public)
     with pytest.raises(TrustError, match="cannot seal"):
         sealing.seal(public, b"value")
