@@ -31,11 +31,12 @@ def can_keep_container(old: Workload, new: Workload, device: LabelledDevice | No
     The new image may support additional architectures. Placeholders are compared as ``device``
     fills them in; without one, a change of any device's value counts.
     """
+    if not all(map(_is_covered_by, old.program_images, new.program_images)):
+        return False
     if device is not None:
         old = workload_on_device(old, device)
         new = workload_on_device(new, device)
-    has_same_spec = container_spec(old) == container_spec(new)
-    return has_same_spec and all(map(_is_covered_by, old.program_images, new.program_images))
+    return container_spec(old) == container_spec(new)
 
 
 def _is_covered_by(old: Image, new: Image) -> bool:

@@ -4,6 +4,7 @@ Checking those takes most of a command's time in a large fleet, and depends only
 bytes. Who may sign it, its version and its expiry are checked every time.
 """
 
+import base64
 import hashlib
 
 import msgspec
@@ -38,7 +39,7 @@ class SignatureCache:
                 self._unsaved += 1
             return verdict
         sealed = _decode(data)
-        body = sealed.body
+        body = base64.urlsafe_b64decode(sealed.payload + "==")  # known to be canonical
         context = VerificationInput(
             document=codec.parse_again(sealed.payload_type, body),
             digest=envelope.digest(sealed.payload_type, body),

@@ -111,6 +111,10 @@ class HubClient:
         headers = {"Authorization": f"Bearer {token}"}
         self._connection.prefetch(api_paths if token else (), headers)
 
+    def read_ahead(self, api_path: str) -> None:
+        """Let the hub prepare a response meanwhile. The caller must request that path next."""
+        self._connection.read_ahead(api_path, self._auth_header())
+
     @property
     def _credentials(self) -> HubCredentials:
         if self._optional_credentials is None:
@@ -214,8 +218,9 @@ class HubClient:
         after = ""
         for _ in range(PAGES_MAX):
             reply = self._get(paths.signed_documents_api_path(prefix, after))
+            if after := reply.headers.get("tutti-next", ""):
+                self.read_ahead(paths.signed_documents_api_path(prefix, after))
             yield from envelope.unbundle(reply.body)
-            after = reply.headers.get("tutti-next", "")
             if not after:
                 return
         raise WireError(f"cannot read the documents {prefix!r}: the hub returns too many pages")
@@ -271,13 +276,13 @@ class HubClient:
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> Polled[RolloutView]:
         """Return a rollout's status and its ETag, None if nothing changed."""
-        path = f"/v1/rollouts/{quote(deployment, safe='')}"
+        path = paths.rollout_path(deployment)
         view, etag = self._long_poll(path, RolloutView, etag, wait)
         return (self.decrypt_rollout_logs(view) if view else None), etag
 
     def get_rollout_with_encrypted_logs(self, deployment: str) -> RolloutView | None:
         """Return the status of a rollout without decrypting any container's output."""
-        path = f"/v1/rollouts/{quote(deployment, safe='')}"
+        path = paths.rollout_path(deployment)
         return self._long_poll(path, RolloutView, "", 0.0)[0]
 
     def decrypt_rollout_logs(self, rollout: RolloutView) -> RolloutView:

@@ -5,6 +5,7 @@ algorithm; without both, each request would cost 40 ms more. An idempotent reque
 retried once if a reused connection fails.
 """
 
+import copy
 import http.client
 import os
 import socket
@@ -137,6 +138,17 @@ class HubConnection:
         background = HubConnection(self.at, self._context, self._check_certificate)
         self._prefetch = PrefetchThread(background, paths, headers)
 
+    def read_ahead(self, path: str, headers: Headers) -> None:
+        """Prefetch one response on the open connection, if there is one."""
+        if self._inner is None or self._prefetch is not None:
+            return
+        background = copy.copy(self)
+        background._prefetched = {}  # noqa: SLF001 - ours
+        background._renew_context = lambda: None  # noqa: SLF001 - it is not thread-safe
+        self._inner = None
+        self._prefetched.pop(path, None)
+        self._prefetch = PrefetchThread(background, (path,), headers)
+
     def adopt_prefetched_responses(self, prefetch: "PrefetchThread") -> None:
         """Take over the connection and responses of a prefetch thread that is already running."""
         self._prefetch = prefetch
@@ -218,7 +230,7 @@ class HubConnection:
             return
         self._inner = background._inner  # noqa: SLF001
         self._used_at = background._used_at  # noqa: SLF001
-        self._prefetched = prefetch.replies
+        self._prefetched |= prefetch.replies
 
     def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         try:

@@ -36,3 +36,7 @@ def replicas_path(deployment: str = "") -> str:
     """Return the API path that lists all replicas, or those of one deployment."""
     query = f"?deployment={quote(deployment, safe='')}" if deployment else ""
     return f"/v1/replicas{query}"
+
+
+def rollout_path(deployment: str) -> str:
+    return f"/v1/rollouts/{quote(deployment, safe='')}"

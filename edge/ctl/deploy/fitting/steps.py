@@ -90,7 +90,8 @@ def fit_compose_defaults(
 
 def check_running_values(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Refuse to stop a replica only because it lacks a value."""
-    if any(each.value_tables for each in request.workloads):
+    tables = (table for each in request.workloads for table in each.value_tables.values())
+    if any(table.default is None for table in tables):
         rows = request.expected_status(fleet.snapshot)
         views = device_rows.scheduler_views(rows.nodes, fleet.ledger)
         running = device_rows.devices_by_replica(rows.replicas, request.name)

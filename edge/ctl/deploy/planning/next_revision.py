@@ -53,6 +53,11 @@ def _check_size(deployment: Deployment) -> None:
         raise ConfigError(f"{problem} (limit: {PAYLOAD_MAX}); {advice}")
 
 
+def needs_rollout_status(before: Deployment, request: DeployRequest) -> bool:
+    """Return whether `revision_to_deploy` is certain to fetch the status of the last rollout."""
+    return bool(before.fallback or (before.version == 1 and request.rollout))
+
+
 def revision_to_deploy(
     fleet: Fleet,
     request: DeployRequest,
@@ -63,12 +68,14 @@ def revision_to_deploy(
     """Return the revision to deploy, and whether it is the current one and has failed."""
     before = fleet.snapshot.newest_revision(deployment.name)
     control = _newest_rollout_command(fleet.snapshot, before) if before else None
-    rollout = fleet.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
+    is_needed = before and needs_rollout_status(before, request)
+    status = fleet.hub.get_rollout_status(deployment.name)[0] if is_needed else None
+    rollout = status if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
     deployment = request.apply_rollout(deployment, devices, fallback)
     deployment = wave_resolution.with_current_sites(deployment, devices)
     if before and before.version == deployment.fallback == 1:
-        first = fleet.hub.get_rollout_status(before.name)[0]
+        first = status or fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
             deployment = replace(deployment, fallback=0)  # nothing works to roll back to
     if before and fleet.snapshot.unverified_deployment(before.name):

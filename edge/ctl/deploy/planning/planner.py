@@ -19,6 +19,7 @@ from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus, Snapshot
+from edge.ctl.hub import paths
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import distribution, handover
 from edge.ctl.secrets.distribution import SecretChanges
@@ -78,8 +79,10 @@ def _schedule(
     deployments = fleet.snapshot.deployments().values()
     before = fleet.snapshot.newest_revision(deployment.name)
     others = [each for each in deployments if each.name != deployment.name]
-    views = _device_views(fleet, rows, sealed)
     older = old_revisions.fetch_running_fallback(fleet, before, rows.replicas)
+    if before and next_revision.needs_rollout_status(before, request):
+        fleet.hub.read_ahead(paths.rollout_path(before.name))
+    views = _device_views(fleet, rows, sealed)
     running = _running_revision(before, older, rows)
     placed = _predict_placement(deployment, [*others, running] if running else others, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)

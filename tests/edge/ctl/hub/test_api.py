@@ -90,3 +90,14 @@ def test_repeats_a_prefetched_request_that_was_rejected(tmp_path):
         with pytest.raises(RequestError):
             client.nodes()
         assert requests == [paths.NODES_PATH, paths.NODES_PATH]
+
+
+def test_a_response_that_was_read_ahead_is_used_once_and_keeps_the_prefetched_ones(tmp_path):
+    with hub(tmp_path, "good") as (client, requests):
+        client.prefetch(paths.NODES_PATH)
+        assert list(client.list_signed_documents("deployment/")) == []
+        client.read_ahead(paths.replicas_path())
+        assert client.nodes() == ()
+        assert requests[2:] == [paths.replicas_path()]
+        assert client.replicas() == client.replicas() == ()
+        assert requests[2:] == [paths.replicas_path()] * 2
