@@ -1,0 +1,560 @@
+"""A workload and its settings, as an operator signs them."""
+
+from collections.abc import Mapping
+from functools import cached_property
+from types import MappingProxyType
+from typing import Annotated, Literal
+
+from msgspec import Meta, json
+
+from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
+from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
+from edge.model.replication import Replicate
+from edge.model.value import KEEPS_CONTAINER, Since, Value
+from edge.names import (
+    Digest,
+    Labels,
+    Name,
+    Seconds,
+    ServiceName,
+    Short,
+    SitePattern,
+    SlotName,
+    Text,
+    site_and_number,
+)
+
+MIB = 1024 * 1024
+MESSAGE_MAX = 256 * 1024
+"""The largest message that can trigger a function, in bytes."""
+QEMU_MEMORY = 96 * MIB  # a virtual machine's overhead beyond the guest's memory
+
+# signal(7), the numbers of x86 and Arm.
+_SIGNALS = """
+HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT
+STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS
+"""
+_RTMIN, _RTMAX = 34, 64  # as in glibc; musl reserves one more
+SIGNALS: Mapping[str, int] = MappingProxyType(
+    {name: number for number, name in enumerate(_SIGNALS.split(), start=1)}
+    | {"RTMIN": _RTMIN, "RTMAX": _RTMAX}
+    | {f"RTMIN+{above}": _RTMIN + above for above in range(1, 16)}
+    | {f"RTMAX-{below}": _RTMAX - below for below in range(1, 15)}
+)
+"""Signal name → number, such as ``TERM`` → 15.
+
+It includes ``RTMIN+3``, the signal that stops a container running systemd.
+"""
+_CAPABILITIES = """
+AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN
+DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE
+LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST
+NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT
+SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME
+SYS_TTY_CONFIG WAKE_ALARM
+"""
+CAPABILITIES = tuple(_CAPABILITIES.split())
+"""All Linux capabilities, without ``CAP_``."""
+ROOT_CAPABILITIES = (
+    *("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
+    *("SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
+)
+"""Podman's default capabilities: Docker's without AUDIT_WRITE, MKNOD and NET_RAW."""
+
+Failover = Literal["available", "strict", "none"]
+Rejoin = Literal["keep_original", "keep_taker", "keep_longest"]
+Network = Literal["bridge", "host", "none"]
+Protocol = Literal["tcp", "udp"]
+LogPlace = Literal["disk", "memory"]
+Publish = Literal["node", "site"]
+Reach = Literal["site", "fleet"]
+LoadBalancing = Literal["auto", "local", "spread"]
+PortNumber = Annotated[int, Meta(ge=1, le=65535)]
+Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
+Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
+Environment = Annotated[dict[Short, Text], Meta(max_length=256)]
+SecretSplit = Literal["site", "node"]
+NUMBERED_AT_SITE = Since(
+    12, called="replicas per site", when=lambda part: site_and_number(part.slot)[1] > 1
+)
+ReplicaId = Annotated[SlotName, Since(8, text="~"), NUMBERED_AT_SITE]
+"""The type of the ``slot`` fields in signed documents."""
+FILE_MAX = 64 * 1024  # bytes in one configuration file
+FILES_MAX = 128 * 1024  # bytes in all files of a workload
+FileText = Annotated[str, Meta(max_length=FILE_MAX)]
+
+
+class PlatformImage(Value, frozen=True):
+    """An image's build for one CPU architecture: its manifest digest and image ID.
+
+    If the ID was not looked up, it is set to the digest (`edge.placement.platforms`).
+    """
+
+    architecture: Short
+    manifest: Digest
+    image_id: Digest
+
+
+class Image(Value, frozen=True):
+    """A container image pinned by digest and by image ID.
+
+    Saving and loading an image changes its manifest, but not its ID. ``reference`` is
+    ``registry/repository``, without tag or digest. ``tag`` is the tag as written, for
+    display only. ``digest`` is the digest to pull from the registry.
+    """
+
+    reference: Short
+    digest: Digest
+    platforms: tuple[PlatformImage, ...]
+    tag: Short = ""
+    on_hub: Annotated[bool, Since(11)] = False
+    """Whether the hub stores the image's layers, so that devices need no registry."""
+
+    @property
+    def pinned(self) -> str:
+        """Return the name to pull: ``registry/repository@sha256:…``."""
+        return f"{self.reference}@{self.digest}"
+
+
+class Port(Value, frozen=True):
+    """A published port: ``host`` on the device, ``container`` in the container."""
+
+    host: PortNumber
+    container: PortNumber
+    protocol: Protocol = "tcp"
+    address: Short = ""
+
+
+class Serve(Value, frozen=True):
+    """A service port, which other containers reach under the workload's name."""
+
+    port: PortNumber
+    protocol: Protocol = "tcp"
+    target: Annotated[int, Meta(ge=0, le=65535), Since(12, called="port mappings in serves")] = 0
+    """The port inside the container; 0 if it is the same."""
+
+
+class Volume(Value, frozen=True):
+    """A persistent volume or bind mount.
+
+    ``source`` is a volume name, or a path on the device if it begins with ``/``.
+    """
+
+    source: Text
+    target: Text
+    read_only: bool = False
+    size: Annotated[Bytes, Since(9, called="disk")] = 0
+    """For a virtual machine, the size of this data disk in bytes."""
+    create: Annotated[bool, Since(11)] = False
+    """Whether a missing host path is created as a folder."""
+
+
+class Tmpfs(Value, frozen=True):
+    """A tmpfs mount: an in-memory folder that is empty at each start."""
+
+    target: Text
+    size: Bytes = 0
+    """The size limit in bytes; 0 means up to the container's memory limit."""
+    mode: Annotated[int, Meta(ge=0, le=0o7777)] = 0
+    """The folder's permission bits; 0 means 1777, like /tmp."""
+    exec: bool = False
+    """Whether programs stored in the tmpfs may be executed."""
+
+
+class Ulimit(Value, frozen=True):
+    """One limit of setrlimit(2); -1 is unlimited."""
+
+    soft: Annotated[int, Meta(ge=-1, le=2**53 - 1)]
+    hard: Annotated[int, Meta(ge=-1, le=2**53 - 1)]
+
+
+class Resources(Value, frozen=True):
+    """Resource limits; 0 means unlimited, except for ``pids``.
+
+    The kernel enforces all of them except ``ephemeral_storage``.
+    """
+
+    memory: Bytes = 0
+    """The memory limit in bytes."""
+    cpus: Annotated[float, Meta(ge=0, le=4096)] = 0.0
+    """The CPU limit in cores; 0.25 is a quarter of a core."""
+    pids: Annotated[int, Meta(ge=1, le=2**22)] = 256
+    """The maximum number of processes and threads."""
+    ephemeral_storage: Annotated[Bytes, Since(4)] = 0
+    """Bytes that the container may write outside its volumes; measured by the device.
+    """
+
+
+class Log(Value, frozen=True):
+    """Log retention: how much of a container's output is kept, and where."""
+
+    keep: LogPlace = "disk"
+    """Where logs are stored; ``memory`` avoids flash wear, but a device restart loses them."""
+    size: Bytes = MIB
+    """The log's size limit in bytes; the oldest lines are dropped first."""
+
+
+class Health(Value, frozen=True):
+    """A health check; exactly one of ``http``, ``tcp`` and ``command`` is set."""
+
+    http: Text = ""
+    """The URL to probe, such as ``http://:80/healthz``; an empty host means the container."""
+    tcp: Short = ""
+    """The address to probe: ``:80`` for the container's port, or ``host:port``."""
+    command: Words = ()
+    every: Annotated[float, Meta(ge=0.1, le=86400)] = 10.0
+    timeout: Annotated[float, Meta(ge=0.1, le=3600)] = 2.0
+    start_period: Seconds = 0.0
+    """Seconds after the container starts during which failed checks are ignored."""
+    fail_after: Annotated[int, Meta(ge=1, le=1000)] = 3
+    """Failures in a row that make a replica unhealthy."""
+    restart: Annotated[bool, Since(11, called="health.restart")] = True
+    """Whether an unhealthy container is killed and restarted; if not, it is only marked."""
+    start_interval: Annotated[float, Meta(ge=0, le=86400), Since(11)] = 0.0
+    """Seconds between a new container's checks during `start_period`; `every` applies afterwards.
+
+    With 0, it is checked at once and then at growing intervals, until its first success.
+    """
+    from_image: Annotated[bool, Since(11)] = False
+    """Whether `command` was copied from the image's ``HEALTHCHECK``."""
+
+
+class Busy(Value, frozen=True):
+    """A probe that delays a planned reboot of the device for as long as it succeeds."""
+
+    http: Text = ""
+    tcp: Short = ""
+    command: Words = ()
+    timeout: Annotated[float, Meta(ge=0.1, le=60)] = 2.0
+    at_most: Annotated[float, Meta(ge=1, le=7 * 86400)] = 3600.0
+    """Seconds after which the device reboots anyway."""
+
+    @property
+    def probe(self) -> Health:
+        """Return the probe as a health check."""
+        return Health(http=self.http, tcp=self.tcp, command=self.command, timeout=self.timeout)
+
+
+class Security(Value, frozen=True):
+    """A container's security settings; the defaults are fully hardened."""
+
+    capabilities: Words = ()
+    """Kernel capabilities to keep, without ``CAP_``; all others are dropped."""
+    privileges: bool = False
+    """Whether set-uid programs may gain privileges (turns off no-new-privileges)."""
+    seccomp: bool = True
+    read_only: bool = False
+    """Whether the container's root file system is read-only."""
+    root_capabilities: Annotated[Words, Since(11)] = ()
+    """Capabilities that only root keeps; `capabilities` also go to any other container user."""
+
+
+class Hours(Value, frozen=True):
+    """A recurring time window outside which a workload does not run."""
+
+    opens: Short
+    """When the workload starts, as a five-field cron expression."""
+    lasts: Seconds
+    zone: Short = "UTC"
+    """The schedule's IANA time zone, such as ``Europe/Berlin``."""
+
+
+class Scale(Value, frozen=True):
+    """Autoscaling settings: the maximum replica count and the CPU target."""
+
+    max: Annotated[int, Meta(ge=1, le=10_000)]
+    cpu: Annotated[int, Meta(ge=1, le=99)]
+    """Target CPU use, in percent of a replica's `Resources.cpus`."""
+
+
+NO_TIMEOUT = 604_799.999
+"""The `Run.timeout` that means no limit. Releases up to 0.3.0 read it as almost 7 days.
+
+With a new field instead, a device that returns to such a release would drop the whole deployment.
+"""
+NO_TIMEOUT_FEATURE = "no-job-timeout"
+
+
+class Run(Value, frozen=True):
+    """A job's trigger, retries and timeout.
+
+    Without a trigger, the job runs once per revision.
+    """
+
+    at: Short = ""
+    """The job's schedule, as a five-field cron expression."""
+    zone: Short = "UTC"
+    """The schedule's IANA time zone, such as ``Europe/Berlin``."""
+    spread: Seconds = 0.0
+    """The maximum start delay (jitter) in seconds; each device has its own fixed delay."""
+    late: Annotated[float, Meta(ge=0, le=31 * 86_400)] = 3600.0
+    """Seconds after its scheduled time in which a missed run may still start."""
+    called: bool = False
+    """Whether the job runs only when an operator starts it."""
+    topic: Annotated[Text, Since(11, text="mqtts://", called="mqtts://")] = ""
+    """The MQTT topic whose messages trigger the job: ``mqtt://broker/press/+/done``."""
+    http: Annotated[int, Meta(ge=0, le=65535)] = 0
+    """The port on which each HTTP POST triggers the job; 0 for none."""
+    retries: Annotated[int, Meta(ge=0, le=100)] = 0
+    """How often a run is retried after a failure, a timeout or an interruption."""
+    timeout: Annotated[float, Meta(ge=1, le=7 * 86_400)] = 3600.0
+    """Seconds after which a run is stopped and counts as failed, or `NO_TIMEOUT`."""
+    http_private: Annotated[bool, Since(10)] = False
+    """Whether the HTTP trigger port is reachable only as a service inside the fleet.
+
+    If False, as in older deployments, it is a port of the host.
+    """
+    methods: Annotated[tuple[Short, ...], Meta(max_length=8), Since(11)] = ()
+    """The HTTP methods that trigger the job; empty for POST only."""
+    username: Annotated[Short, Since(11)] = ""
+    """The user name for the MQTT broker."""
+    password_secret: Annotated[Short, Since(11)] = ""
+    """The name of the workload's secret that holds the password for the MQTT broker."""
+    ca_file: Annotated[Text, Since(11)] = ""
+    """The entry of `Workload.files` with the broker's CA; "" for the device's trust store."""
+
+    @property
+    def has_timeout(self) -> bool:
+        """Return whether a run is stopped after `timeout`."""
+        return self.timeout != NO_TIMEOUT
+
+    @property
+    def is_once(self) -> bool:
+        """Return whether the job runs once per revision."""
+        return not (self.at or self.called or self.is_function)
+
+    @property
+    def is_function(self) -> bool:
+        """Return whether the job is a function: it runs once per MQTT message or HTTP request."""
+        return bool(self.topic or self.http)
+
+
+VALUE_OVERRIDES_MAX = 10_000
+
+
+class ValueTable(Value, frozen=True, gc=True, dict=True):
+    """The texts of one ``@{key}`` placeholder: a default, and overrides by site or device name."""
+
+    default: Text | None = None
+    site: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+    node: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+
+    @cached_property
+    def _encoded(self) -> bytes:
+        return json.encode(self, order="deterministic")
+
+    def __eq__(self, other: object) -> bool:
+        """Compare as bytes, which is much faster: workloads are compared for each replica."""
+        return isinstance(other, ValueTable) and self._encoded == other._encoded
+
+    def __hash__(self) -> int:
+        return hash(self._encoded)
+
+
+class Workload(Value, frozen=True):
+    """One container definition in a deployment."""
+
+    name: Name
+    image: Image
+    replicas: Annotated[
+        int,
+        Meta(ge=0, le=10_000),
+        Since(12, called="replicas per site", when=lambda part: bool(part.every and part.replicas)),
+        KEEPS_CONTAINER,
+    ] = 0
+    """The number of replicas in the fleet or, with ``every``, at each site; there, 0 means one."""
+    every: Annotated[Short, Since(8, values=("site",)), KEEPS_CONTAINER] = ""
+    """Runs one replica per device or site, instead of a fixed number.
+
+    ``key=value`` selects every device with that label, ``*`` all devices, and ``site`` one device
+    at each site.
+    """
+    failover: Annotated[Failover, KEEPS_CONTAINER] = "none"
+    rejoin: Rejoin = "keep_longest"
+    """Which instance of a replica keeps running when its old device returns after a failover."""
+    lease: Annotated[float, Meta(ge=3, le=3600)] = 8.0
+    """Seconds for which an at-most-once (``strict``) replica may run without a lease renewal."""
+    require: Annotated[Labels, KEEPS_CONTAINER] = {}
+    """Labels that a device must have to run the workload, like a Kubernetes nodeSelector."""
+    prefer: Annotated[Labels, KEEPS_CONTAINER] = {}
+    """Labels that make a device preferred (soft affinity)."""
+    sites: Annotated[
+        tuple[SitePattern, ...],
+        Meta(max_length=256),
+        Since(12, text="*", called="site patterns"),
+        KEEPS_CONTAINER,
+    ] = ()
+    """The sites at which the workload may run; empty means any."""
+    command: Words = ()
+    entrypoint: Words = ()
+    env: Environment = {}
+    user: Short = ""
+    working_folder: Text = ""
+    network: Network = "bridge"
+    ports: Annotated[tuple[Port, ...], Meta(max_length=128)] = ()
+    volumes: Annotated[tuple[Volume, ...], Meta(max_length=64)] = ()
+    devices: Annotated[
+        Words, Since(3, text=":/"), Since(11, old_prefix="/", called="CDI name")
+    ] = ()
+    """Device files and CDI names for the container: ``/dev/video0``, ``nvidia.com/gpu=all``."""
+    secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
+    """Secret name → the file (``/run/secrets/token``) or environment variable
+    (``$TOKEN``) that provides it in the container, or a file of a seed (``config:passwd``)."""
+    resources: Resources = Resources()
+    security: Security = Security()
+    health: Annotated[Health | None, KEEPS_CONTAINER] = None
+    init: bool = True
+    """Whether the container has an init process that reaps zombies and forwards signals."""
+    stop_signal: Short = ""
+    stop_after: Annotated[float, Meta(ge=0, le=3600)] = 10.0
+    """Seconds between the stop signal and SIGKILL."""
+    takers: Annotated[int, Meta(ge=0, le=100)] = 2
+    """How many standby devices receive the workload's secrets, so that they can take it over."""
+    tmpfs: Annotated[tuple[Tmpfs, ...], Meta(max_length=64), Since(3)] = ()
+    shm_size: Annotated[Bytes, Since(3)] = 0
+    """The size of ``/dev/shm`` in bytes; 0 means the default of 64 MB."""
+    ulimits: Annotated[dict[Short, Ulimit], Meta(max_length=32), Since(3)] = {}
+    """The container's ulimits, named as in Docker: ``nofile``, ``memlock``, …"""
+    sysctls: Annotated[dict[Short, Short], Meta(max_length=32), Since(8)] = {}
+    """Kernel parameters for the container's own network and shared memory."""
+    groups: Annotated[tuple[Short, ...], Meta(max_length=64), Since(3)] = ()
+    """Supplementary groups of the container's user, as names or numeric IDs."""
+    hostname: Annotated[Short, Since(3), Since(11, text="@{", called="hostname with @{node}")] = ""
+    hosts: Annotated[dict[Short, Short], Meta(max_length=64), Since(8)] = {}
+    """Extra /etc/hosts entries, name → address, in addition to service names."""
+    log: Annotated[Log | None, Since(5)] = None
+    """The log retention settings; None means the defaults."""
+    telemetry: Annotated[bool, Since(5)] = False
+    """Whether the workload may publish custom metrics over a socket in its container."""
+    serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
+    aliases: Annotated[
+        tuple[Short, ...], Meta(max_length=64), Since(8), Since(11, length=16), KEEPS_CONTAINER
+    ] = ()
+    """Additional DNS names of the workload, valid within its deployment."""
+    networks: Annotated[tuple[Short, ...], Meta(max_length=256), Since(11), KEEPS_CONTAINER] = ()
+    """The deployment's networks that the workload is on; see `edge.services.policy`."""
+    network_from: Annotated[Short, Since(11)] = ""
+    """The workload whose network namespace this one joins; `network` is then ``none``."""
+    internal: Annotated[bool, Since(11), KEEPS_CONTAINER] = False
+    """Whether the container may connect only to other workloads, and not to the outside."""
+    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6), KEEPS_CONTAINER] = ()
+    """Workloads of other deployments that this one may connect to, such as ``shop/db``."""
+    accepts: Annotated[
+        tuple[ServiceName, ...], Meta(max_length=256), Since(6), KEEPS_CONTAINER
+    ] = ()
+    """Workloads of other deployments that may connect to this one, such as ``reports/daily``."""
+    files: Annotated[dict[Text, FileText], Meta(max_length=64), Since(7)] = {}
+    """Config files, as path in the container → content. They are not encrypted."""
+    reload: Annotated[Short, Since(7)] = ""
+    """The signal sent to the container when its config files change; "" recreates it instead."""
+    values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
+    """The keys of the ``@{key}`` placeholders in `env` and `files`."""
+    publish: Annotated[Publish, Since(6), KEEPS_CONTAINER] = "node"
+    """Where the ports are published: on each replica's device, or on all devices of its site."""
+    reach: Annotated[Reach, Since(6), KEEPS_CONTAINER] = "site"
+    """From where other workloads may connect to this one: its own site, or the whole fleet."""
+    load_balancing: Annotated[LoadBalancing, Since(11), KEEPS_CONTAINER] = "auto"
+    """Whether callers prefer a replica on their own device; ``auto`` does unless autoscaled."""
+    run: Annotated[Run | None, Since(8)] = None
+    """The job settings; None for a long-running workload."""
+    needs: Annotated[
+        tuple[Short, ...],
+        Meta(max_length=64),
+        Since(8),
+        Since(11, text=":started", called="NAME:started in needs"),
+        Since(11, text=":optional", called="NAME:optional in needs"),
+        KEEPS_CONTAINER,
+    ] = ()
+    """The workloads of the same deployment that this one waits for before it starts."""
+    hours: Annotated[Hours | None, Since(8), KEEPS_CONTAINER] = None
+    """When the workload runs; None means always."""
+    scale: Annotated[Scale | None, Since(9), KEEPS_CONTAINER] = None
+    """The autoscaling settings; if they are set, `replicas` is the minimum count."""
+    disk: Annotated[Image | None, Since(9)] = None
+    """A virtual machine's boot disk; `image` is then the QEMU image."""
+    mounts: Annotated[dict[Text, Mount], Meta(max_length=MAX_MOUNTS), Since(11)] = {}
+    """Path in the container → a read-only file or folder. Unlike `files`, it is no template."""
+    permissions: Annotated[dict[Text, Permissions], Meta(max_length=128), Since(11)] = {}
+    """Path of a secret file or a mounted file → its mode and owner."""
+    timezone: Annotated[Literal["", "local"], Since(11)] = ""
+    """``local`` gives the container a copy of the device's /etc/localtime."""
+    seeds: Annotated[dict[Name, Folder], Meta(max_length=64), Since(11)] = {}
+    """Volume name → its initial contents, whichever workload of the deployment creates it."""
+    busy: Annotated[Busy | None, Since(11), KEEPS_CONTAINER] = None
+    replicate: Annotated[Replicate | None, Since(11), KEEPS_CONTAINER] = None
+    deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16), Since(11), KEEPS_CONTAINER] = ()
+    """The names of the deploy keys that may change `image` within its repository."""
+    deploy_key_uploads: Annotated[bool, Since(11), KEEPS_CONTAINER] = False
+    """Whether those keys may upload that image to the hub."""
+    logs_from: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    """Workloads whose logs this one collects; see `edge.services.log_policy`."""
+    logs_to: Annotated[
+        tuple[ServiceName, ...], Meta(max_length=256), Since(11), KEEPS_CONTAINER
+    ] = ()
+    """Workloads of other deployments that may collect this one's logs."""
+    order: Annotated[Literal["", "start-first", "stop-first"], Since(12), KEEPS_CONTAINER] = ""
+    """Overrides the rollout's update order."""
+    site_needs: Annotated[
+        tuple[Short, ...],
+        Meta(max_length=64),
+        Since(12, called="needs across devices"),
+        KEEPS_CONTAINER,
+    ] = ()
+    """The entries of the manifest's ``needs`` that may run on other devices of the site."""
+    secrets_per: Annotated[
+        dict[Name, SecretSplit], Meta(max_length=64), Since(12, called="[secret]")
+    ] = {}
+    """The entries of `secrets` that have a value for each site or device."""
+    value_tables: Annotated[
+        dict[Short, ValueTable], Meta(max_length=64), Since(12, called="[values]")
+    ] = {}
+    """The entries of the manifest's ``[values]`` that the placeholders use."""
+    collect: Annotated[tuple[Collect, ...], Meta(max_length=16), Since(12), KEEPS_CONTAINER] = ()
+    alerts: Annotated[dict[Name, AlertRule], Meta(max_length=64), Since(12), KEEPS_CONTAINER] = {}
+    stale_after: Annotated[Seconds, Since(12), KEEPS_CONTAINER] = DEFAULT_STALE_AFTER
+    """Seconds for which a reading counts as the current value of its series."""
+
+    @property
+    def images(self) -> tuple[Image, ...]:
+        """Return all images that a device pulls for this workload, also those of large folders."""
+        return (*self.program_images, *self.folder_images)
+
+    @property
+    def program_images(self) -> tuple[Image, ...]:
+        """Return the container's image and, for a virtual machine, its boot disk."""
+        return (self.image, self.disk) if self.disk else (self.image,)
+
+    @property
+    def folder_images(self) -> tuple[Image, ...]:
+        """Return the images of large mounts and seeds. Each serves all architectures of `image`."""
+        if not (self.mounts or self.seeds):
+            return ()
+        folders = (*((e.source, e.folder) for e in self.mounts.values()), *self.seeds.items())
+        return tuple(
+            Image(
+                reference=archive_reference(source),
+                digest=archive.manifest,
+                platforms=tuple(
+                    PlatformImage(
+                        architecture=each.architecture,
+                        manifest=archive.manifest,
+                        image_id=archive.image_id,
+                    )
+                    for each in self.image.platforms
+                ),
+                on_hub=True,
+            )
+            for source, folder in folders
+            if folder and (archive := folder.archive)
+        )
+
+    @property
+    def reserved(self) -> int:
+        """Return the bytes of memory that a device reserves for one replica.
+
+        That is the memory limit or, without a limit, the sum of the tmpfs and shared memory sizes.
+        The size of an in-memory log is added in both cases.
+        """
+        in_memory = self.shm_size + (sum(each.size for each in self.tmpfs) if self.tmpfs else 0)
+        log = self.log.size if self.log and self.log.keep == "memory" else 0
+        return (self.resources.memory or in_memory) + log + QEMU_MEMORY * bool(self.disk)
