@@ -25,6 +25,7 @@ import node.settings
 from edge.ctl import main
 from edge.events.kinds import EVENT_KINDS
 from edge.telemetry.keys import METRICS
+from edge.units import DAY
 from hub.alerts.lifecycle import GROUP_SUMMARIES
 from hub.integrations import metrics
 from hub.integrations.exposition import Metric
@@ -93,7 +94,9 @@ def field_descriptions(shape: type) -> dict[str, str]:
 def format_default(value: object) -> str:
     if value in ("", ()):
         return "not set"
-    return f"`{value:g}`" if isinstance(value, float) else f"`{json.dumps(value, default=str)}`"
+    if isinstance(value, float):
+        return f'`"{value / DAY:g}d"`' if value >= DAY else f"`{value:g}`"
+    return f"`{json.dumps(value, default=str)}`"
 
 
 def settings_table(module: ModuleType) -> str:

@@ -6,38 +6,6 @@ from msgspec import Struct
 
 from edge.api import doc
 
-DropReason = Literal[
-    "malformed", "wrong-source", "too-old", "future", "too-many-series", "size-limit"
-]
-HoldReason = Literal["unreadable", "unapproved", "future", "hub-behind", "rate-limit"]
-
-
-class DroppedPoints(Struct, frozen=True, kw_only=True):
-    """Points that the hub has discarded, most recently within the last day."""
-
-    node: Annotated[str, doc("the device that sent them; empty for size-limit")]
-    reason: str
-    points: int
-    at: float
-
-
-class HeldBatches(Struct, frozen=True, kw_only=True):
-    """Why the hub has not acknowledged a device's points. The device keeps them."""
-
-    node: str
-    reason: str
-    at: float
-
-
-class SeriesStorage(Struct, frozen=True, kw_only=True):
-    """The faults of the hub's history of application metrics."""
-
-    error: Annotated[str, doc("why the last write failed, or empty")] = ""
-    corrupt_at: Annotated[float, doc("when metrics.db.corrupt was moved aside, or 0")] = 0.0
-    has_clock_jumped: bool = False
-    dropped: tuple[DroppedPoints, ...] = ()
-    held: tuple[HeldBatches, ...] = ()
-
 
 class SeriesLimit(Struct, frozen=True, kw_only=True):
     """The limits of an alert rule that applies to a series."""
@@ -65,7 +33,10 @@ class SeriesRow(Struct, frozen=True, kw_only=True):
     low: Annotated[float | None, doc("the newest window's minimum, or null if it is stale")]
     high: Annotated[float | None, doc("the newest window's maximum, or null if it is stale")]
     limits: tuple[SeriesLimit, ...] = ()
-    state: Literal["ok", "stale", "above", "below", "missing"] = "ok"
+    state: Annotated[
+        Literal["ok", "stale", "pending", "above", "below", "missing"],
+        doc("pending means beyond a limit, but not yet for the rule's `for`"),
+    ] = "ok"
     limit: Annotated[float | None, doc("the limit that the value is above or below")] = None
     since: Annotated[float, doc("when it went above, below or missing, otherwise 0")] = 0.0
 

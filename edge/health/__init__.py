@@ -69,7 +69,6 @@ _CHECKS = (
     sensors.check_limits,
     sensors.check_silence,
     sensors.check_storage,
-    sensors.check_intake,
     hubs.check_rejections,
 )
 

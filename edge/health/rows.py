@@ -10,9 +10,9 @@ from edge.api.blobs import ImageStore
 from edge.api.deployments import RolloutRow, UnplacedRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.api.series import SeriesStorage
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Deployment
+from edge.health.problems import Problem
 from edge.model import Run, Workload
 from edge.placement.left_behind import LeftBehindVolume
 from edge.telemetry.excursions import Excursion
@@ -143,11 +143,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     excursions: Sequence[SeriesExcursion] = ()
     """The active ones first, then the oldest."""
     silent_sensors: Sequence[SilentSensor] = ()
-    series_storage: SeriesStorage = SeriesStorage()
-    metrics_losses: Mapping[str, tuple[str, str]] = {}
-    """A part of the hub that has dropped application metrics → summary and advice."""
-    metrics_faults: Mapping[str, tuple[str, str]] = {}
-    """The same for a part that cannot store or export them for now."""
+    series_problems: Sequence[Problem] = ()
+    """What the hub has found while it stores and exports application metrics."""
 
     @property
     def trusted_now(self) -> float:

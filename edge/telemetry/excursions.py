@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from edge.model import Workload
 from edge.model.metrics import AlertRule
-from edge.telemetry.series import STALE_WINDOWS_MIN, SeriesKey, SeriesPoint
+from edge.telemetry.series import SeriesKey, SeriesPoint, hold_time
 from edge.units import MINUTE
 
 REPEAT_INTERVAL = 15 * MINUTE
@@ -55,6 +55,10 @@ class Excursion(Struct, frozen=True):
     ended_at: float = 0.0
     is_repeated: bool = False
     """Whether the value was within the limit in between."""
+    is_approximate: bool = False
+    """Whether the device had to estimate the time of one of its points."""
+    is_interrupted: bool = False
+    """Whether it ended because its workload stopped, and not with a reading."""
 
     def overlaps(self, since: float, until: float) -> bool:
         return self.began_at <= until and (not self.ended_at or self.ended_at >= since)
@@ -93,6 +97,9 @@ class ExcursionTracker(Struct):
         if self._known_until(may_hold=may_hold) < point.at:
             self.pending = None
         self.newest = point
+        last = self.excursions[-1] if self.excursions else None
+        if last and last.is_interrupted and last.ended_at == point.at:
+            self.excursions[-1] = replace(last, ended_at=0.0, is_interrupted=False)
         if not self.active:
             self._update_pending(point)
         if active := self.active:
@@ -114,13 +121,14 @@ class ExcursionTracker(Struct):
             old = self.excursions.pop()
             peak = self.limit.worst(old.peak, new.peak)
             new = replace(new, began_at=old.began_at, peak=peak, is_repeated=True)
+            new = replace(new, is_approximate=old.is_approximate or new.is_approximate)
         self.excursions.append(new)
 
     def _known_until(self, *, may_hold: bool) -> float:
         if self.newest is None:
             return 0.0
         window = self.newest.seconds
-        hold = max(self.limit.stale_after, STALE_WINDOWS_MIN * window)
+        hold = hold_time(self.limit.stale_after, window)
         return self.newest.at + window + (hold if may_hold else 0.0)
 
     def _update_pending(self, point: SeriesPoint) -> None:
@@ -133,13 +141,16 @@ class ExcursionTracker(Struct):
             pending = self.pending or Excursion(limit, point.at, point.at, peak)
             self.pending = self._extend(pending, point)
         elif limit.is_crossed_by(point.last):
-            self.pending = Excursion(limit, point.at + point.seconds, point.at, peak)
+            pending = Excursion(limit, point.at + point.seconds, point.at, peak)
+            self.pending = self._extend(pending, point)
         else:
             self.pending = None
 
     def _extend(self, excursion: Excursion, point: SeriesPoint) -> Excursion:
         limit = self.limit
         peak = limit.worst(point.low, point.high)
+        if point.is_approximate:
+            excursion = replace(excursion, is_approximate=True)
         if not limit.is_crossed_by(peak):
             return replace(excursion, ended_at=point.at)
         return replace(

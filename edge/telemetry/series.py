@@ -68,6 +68,7 @@ class SeriesBatch(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     id: BatchId
     at: int = 0
+    """The time from which the points count. In an empty probe, the device's time if it is known."""
     for_s: int = 0
     """The length of each window in seconds."""
     every_s: int = 0
@@ -78,6 +79,11 @@ class SeriesBatch(Struct, frozen=True, kw_only=True, omit_defaults=True):
     until: int = 0
     """If set, the hub now has all of the device's windows that end by this time."""
     series: tuple[BatchSeries, ...] = ()
+
+    @property
+    def interval(self) -> int:
+        """Return the seconds until the device's next batch, or 0 if unknown."""
+        return min(max(self.every_s, self.for_s, 0), int(READING_AGE_MAX))
 
 
 class StoredBatches(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -90,3 +96,8 @@ class StoredBatches(Struct, frozen=True, kw_only=True, omit_defaults=True):
 def is_sensor_name(name: str) -> bool:
     """Return whether a text may name a sensor."""
     return len(name) <= SENSOR_NAME_MAX and name.isprintable()
+
+
+def hold_time(stale_after: float, window: float) -> float:
+    """Return for how many seconds a value stays current."""
+    return max(stale_after, STALE_WINDOWS_MIN * window)

@@ -12,6 +12,7 @@ from hub.alerts.models import DetectedProblem
 DELAYS: Mapping[Kind, float] = {
     Kind.BROKER_UNREACHABLE: MINUTE,  # its restart takes less
     Kind.NOTIFICATIONS_FAILING: 5 * MINUTE,  # a receiver's restart takes less
+    Kind.METRICS_DELAYED: 2 * MINUTE,  # the next retry may succeed
     Kind.DEVICE_CERTIFICATE_EXPIRING: MINUTE,
     Kind.DEVICE_DEAD: MINUTE,  # its neighbours have confirmed it
     Kind.DEVICE_OFFLINE: 5 * MINUTE,  # it may be rebooting, or have a brief uplink outage

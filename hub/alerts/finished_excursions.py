@@ -37,7 +37,8 @@ def report_excursions(
         elif row.notified_until < ended_at and not problem.needs_attention:
             notified.append(replace(row, notified_until=ended_at, has_alert=False))
             is_deleted = problem.subject.deployment not in rows.ledger.deployments
-            if not is_deleted and not _is_silenced(problem, windows.get(row.site)):
+            is_known = excursion.is_interrupted and row.notified_until
+            if not (is_deleted or is_known) and not _is_silenced(problem, windows.get(row.site)):
                 finished.append((problem, ended_at))
     groups = [finished[:-SEPARATE_ALERTS_MAX], *([e] for e in finished[-SEPARATE_ALERTS_MAX:])]
     known = {each.id for each in alerts.ended}

@@ -18,6 +18,7 @@ from hub.intake.writer import StateWriter
 from hub.series import excursion_tables
 from hub.series.alert_rules import RuleLookup, SeriesAlerts
 from hub.series.excursion_tables import ExcursionReview
+from hub.series.problems import database_problems
 
 DATABASE_TIMEOUT = 10.0
 """A slow metrics database must not hold up the other alerts for longer."""
@@ -33,23 +34,23 @@ class SensorMonitor:
         self._failed_at = 0.0
 
     async def complete_rows(self, writer: StateWriter, rows: FleetRows) -> FleetRows:
-        status = writer.series.status()
-        if status.error or status.has_clock_jumped:
+        service = writer.series
+        failure = service.failure
+        if failure:
             self._failed_at = rows.now
         self.has_results = False
         is_ready = writer.state.can_sign and writer.state.subscribed_since <= rows.now
-        if is_ready and not status.has_clock_jumped:
+        if is_ready and not service.clock_guard.has_jumped:
             try:
                 rows = await asyncio.wait_for(self._evaluate(writer, rows), DATABASE_TIMEOUT)
                 self.has_results = True
             except (StoreError, TimeoutError) as error:
-                status = replace(status, error=str(error) or "the database is too slow")
-        return replace(
-            rows,
-            series_storage=status,
-            metrics_losses=writer.series.losses,
-            metrics_faults=writer.series.faults,
-        )
+                failure = str(error) or "the database is too slow"
+        problems = list(service.export_problems.values())
+        if _relies_on_history(writer):
+            problems += database_problems(failure, service.database.corrupt_at(), rows.now)
+            problems += service.incidents.problems(rows.devices, rows.now)
+        return replace(rows, series_problems=problems)
 
     async def _evaluate(self, writer: StateWriter, rows: FleetRows) -> FleetRows:
         service = writer.series
@@ -82,7 +83,7 @@ class SensorMonitor:
         silent = self._silence.find_silent_sensors(inputs)
         active = {each.key: each.excursion for each in excursions if not each.excursion.ended_at}
         missing = frozenset(each.key for each in silent if each.is_overdue)
-        service.set_alerts(SeriesAlerts(workloads, active, missing))
+        service.set_alerts(SeriesAlerts(workloads, active, missing, frozenset(replicas)))
         return replace(rows, excursions=excursions, silent_sensors=silent)
 
 
@@ -93,11 +94,18 @@ async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) ->
         await asyncio.wait_for(writer.series.run_in_database(mark), DATABASE_TIMEOUT)
 
 
+def _relies_on_history(writer: StateWriter) -> bool:
+    """Flat posts alone have topics of their own, so a fault of their history raises no alert."""
+    workloads = (w for each in writer.state.ledger.deployments.values() for w in each.workloads)
+    has_sensors = any(key.sensor for key in writer.series.database.series)
+    return has_sensors or any(each.alerts or each.collect for each in workloads)
+
+
 def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[str, ReplicaRow]]:
     """Yield replicas with their sources. In a handover, the new owner comes last."""
     for row in sorted(rows.current_replicas, key=lambda each: (bool(each.wanted), each.term)):
         workload = lookup.workload(row.deployment, row.workload, row.revision)
-        if workload and workload.alerts:
+        if workload and workload.alerts and not lookup.is_stopped(row.deployment, row.workload):
             source = sources.replica_source(row.slot, workload, row.node)
             if row.node or source == row.slot:
                 yield source, replace(row, site=row.site or names.site_and_number(source)[0])

@@ -63,7 +63,8 @@ class SilenceDetector:
             row = inputs.replicas[source]
             workload = inputs.workloads[source]
             own = by_source[source]
-            send_every = max((each.send_every for each in own), default=0)
+            announced = inputs.uploads.get(row.node, DeviceUpload()).send_every
+            send_every = max([announced, *(each.send_every for each in own)])
             for key, last_at, missing_for in _expected_series(source, workload, own):
                 since = max(last_at, self._started_at[source])
                 if not last_at:

@@ -33,6 +33,7 @@ class SeriesRoutes:
         SeriesPage,
         parameters=[
             *FILTER_PARAMS,
+            query_param("state", str, "only the series in these states, separated by commas"),
             query_param("after", Counter, "pagination cursor: start after this ID"),
             query_param("limit", Counter, "maximum number of series"),
         ],
@@ -102,6 +103,8 @@ class SeriesRoutes:
         for name in FILTERS:
             if value := requests.get_query_param(request, name):
                 rows = [row for row in rows if getattr(row, name) == value]
+        if states := requests.get_query_param(request, "state"):
+            rows = [row for row in rows if row.state in states.split(",")]
         return [row for row in rows if self._may_read(request, row.source, row.node)]
 
     def _may_read(self, request: Request, source: str, node: str) -> bool:

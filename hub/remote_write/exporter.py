@@ -9,6 +9,7 @@ from sqlite3 import Connection
 
 from edge.async_events import wait_for_event
 from edge.errors import EdgeError, StoreError
+from edge.health import Kind, Problem, Subject
 from edge.units import MINUTE
 from hub.intake.writer import StateWriter
 from hub.remote_write import client, outbox
@@ -16,7 +17,7 @@ from hub.remote_write.encoding import QueuedPoint
 from hub.series.records import SeriesChange
 from hub.settings import Settings
 
-SUBJECT = "remote write"
+SUBJECT = Subject("remote write")
 OUTBOX_SHARE = 1 / 8
 """The part of ``metrics_max_size`` that the outbox may take from the history."""
 REQUEST_PAUSE = 0.02
@@ -32,12 +33,11 @@ class RemoteWriteExporter:
     def __init__(self, writer: StateWriter, settings: Settings) -> None:
         self._writer = writer
         self._settings = settings
-        self._due = asyncio.Event()
+        self._due = writer.series.committed
         database = writer.series.database
         database.schemas.append(outbox.SCHEMA if settings.remote_write_url else outbox.DROP_TABLES)
         if settings.remote_write_url:
             database.hooks.append(self._queue_points)
-            writer.series.after_commit.append(self._due.set)
 
     async def run(self, log: Callable[[str], None]) -> None:
         """Export points until cancelled."""
@@ -112,18 +112,19 @@ class RemoteWriteExporter:
         await self._writer.series.run_in_database(remove)
 
     async def _report(self, problem: str) -> None:
-        series = self._writer.series
-        series.faults.pop(SUBJECT, None)
-        if problem:
-            advice = "check the receiver and the remote_write settings in hub.toml; the hub retries"
-            series.faults[SUBJECT] = (problem, advice)
+        advice = "check the receiver and the remote_write settings in hub.toml; the hub retries"
+        self._set_problem(Kind.METRICS_DELAYED, problem, advice)
         with suppress(StoreError):  # the next export reports it
             read = partial(outbox.recent_loss, now=self._writer.clock())
-            dropped, reason = await series.run_in_database(read)
-            series.losses.pop(SUBJECT, None)
-            if dropped:
-                summary = f"remote write dropped {dropped} of its points: {reason}"
-                series.losses[SUBJECT] = (summary, _advice_for_loss(reason))
+            dropped, reason = await self._writer.series.run_in_database(read)
+            summary = f"remote write dropped {dropped} of its points: {reason}" if dropped else ""
+            self._set_problem(Kind.METRICS_DROPPED, summary, _advice_for_loss(reason))
+
+    def _set_problem(self, kind: Kind, summary: str, advice: str) -> None:
+        problems = self._writer.series.export_problems
+        problems.pop(kind, None)
+        if summary:
+            problems[kind] = Problem(kind, SUBJECT, "warning", summary, advice)
 
 
 def _advice_for_loss(reason: str) -> str:

@@ -9,7 +9,6 @@ from collections import Counter
 from msgspec import Struct, field
 
 from edge import names
-from edge.api.series import DropReason, HoldReason
 from edge.telemetry import sources
 from edge.telemetry.keys import CUSTOM_METRIC_PATTERN
 from edge.telemetry.series import (
@@ -21,6 +20,7 @@ from edge.telemetry.series import (
     is_sensor_name,
 )
 from edge.units import DAY
+from hub.series.problems import DropReason, HoldReason
 from hub.series.records import ReceivedPoints
 from hub.store import recovery
 from hub.store.state import HubState
@@ -77,18 +77,19 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
         device = ledger.names.get(node, "")
         if not ledger.may_run(device):
             return BatchVerdict(hold="unapproved")
+        if self.state.recovery.is_recovering:  # a lost revision may have the alert rules
+            return BatchVerdict(hold="hub-behind")
         verdict = BatchVerdict()
-        site = ledger.site_of(device)
         node_sites = self.sites.record(self.state, node, self.now)
-        every = min(max(batch.every_s, batch.for_s), int(READING_AGE_MAX))
         for series in batch.series:
             if not (0 < batch.for_s <= READING_AGE_MAX and _has_valid_names(series)):
                 verdict.dropped["malformed"] += len(series.points)
             elif not sources.may_report(series.of, node, node_sites, self._owner_sites(series.of)):
                 verdict.dropped["wrong-source"] += len(series.points)
             elif points := self._check_points(batch, series, verdict):
+                site = names.site_and_number(series.of)[0] or ledger.site_of(device)
                 received = ReceivedPoints(
-                    key=series.key, node=node, site=site, send_every=every, points=points
+                    key=series.key, node=node, site=site, send_every=batch.interval, points=points
                 )
                 verdict.accepted.append(received)
         if verdict.dropped.keys() - {"malformed"} and self._may_be_behind(device):
@@ -119,7 +120,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
 
     def _may_be_behind(self, device: str) -> bool:
         latest = self.state.reports.get(device)
-        if self.is_unsettled or self.state.recovery.is_recovering or latest is None:
+        if self.is_unsettled or latest is None:
             return True
         return bool(recovery.lost_document_names(self.state.cache, latest.report))
 

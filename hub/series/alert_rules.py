@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge.api.series import SeriesLimit, SeriesRow
 from edge.model import Workload
 from edge.telemetry import sources
-from edge.telemetry.excursions import Excursion, matching_rules
+from edge.telemetry.excursions import Excursion, matching_limits, matching_rules
 from edge.telemetry.series import SeriesKey
 from hub.store.state import HubState
 
@@ -21,15 +21,16 @@ class RuleLookup:
         self._targets = state.targets.deployments
 
     def workload(self, deployment: str, name: str, version: int) -> Workload | None:
-        """Return a workload, by default in its target revision; None if stopped or deleted."""
+        """Return a workload, by default in its target revision; None if deleted."""
         target = self._targets.get(deployment)
         if target is None:
             return None
-        wanted = target.workloads_by_name.get(name)
-        if wanted and not (wanted.replicas or wanted.every or wanted.scale):
-            return None
-        revision = self._state.cache.history.deployment(deployment, version)
-        return revision.workloads_by_name.get(name) if revision else wanted
+        revision = self._state.cache.history.deployment(deployment, version) or target
+        return revision.workloads_by_name.get(name)
+
+    def is_stopped(self, deployment: str, name: str) -> bool:
+        wanted = self._targets[deployment].workloads_by_name.get(name)
+        return wanted is not None and not (wanted.replicas or wanted.every or wanted.scale)
 
     def by_source(self, nodes: Mapping[str, str]) -> dict[str, Workload]:
         """Return the workloads of the sources that have rules, given each source's device."""
@@ -53,6 +54,7 @@ class SeriesAlerts(Struct, frozen=True):
     workloads: Mapping[str, Workload] = {}
     excursions: Mapping[SeriesKey, Excursion] = {}
     missing: frozenset[SeriesKey] = frozenset()
+    running: frozenset[str] = frozenset()
 
     def annotate(self, row: SeriesRow) -> SeriesRow:
         workload = self.workloads.get(row.source)
@@ -70,4 +72,8 @@ class SeriesAlerts(Struct, frozen=True):
             return replace(row, state=limit.side, limit=limit.value, since=active.began_at)
         if key in self.missing:
             return replace(row, state="missing", since=row.at + row.window)
+        if row.value is not None and row.source in self.running:
+            for limit in matching_limits(workload, key):
+                if limit.is_crossed_by(row.value):
+                    return replace(row, state="pending", limit=limit.value)
         return row

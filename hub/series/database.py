@@ -48,10 +48,14 @@ class MetricsDatabase:
         """SQL scripts that create missing tables."""
         self.hooks: list[CommitHook] = []
         self.series: Mapping[SeriesKey, StoredSeries] = {}
-        self.generation = 0
-        """How often the file was lost. A new file uses the IDs of series again."""
         self._connection: sqlite3.Connection | None = None
         self._applied_schemas = 0
+
+    def corrupt_at(self) -> float:
+        """Return when a corrupt file was moved aside, or 0. Any thread may call this."""
+        with suppress(OSError):
+            return self.path.with_name(CORRUPT_FILE).stat().st_mtime
+        return 0.0
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
@@ -152,7 +156,6 @@ class MetricsDatabase:
     def _reset(self) -> None:
         self.close()
         self.series = {}
-        self.generation += 1
 
 
 def _create_series(

@@ -1,12 +1,13 @@
 """Stores excursions in ``metrics.db``, in the same transaction as the points that cause them."""
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from sqlite3 import Connection
 
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, names
+from edge import decoding
 from edge.health.rows import SeriesExcursion
 from edge.model import Workload
 from edge.telemetry import sources
@@ -113,7 +114,7 @@ class ExcursionReview(Struct, kw_only=True):
                 row = SeriesExcursion(
                     series=number,
                     key=series.key,
-                    site=names.site_and_number(series.key.source)[0] or series.site,
+                    site=series.site,
                     excursion=excursion,
                     notified_until=notified_until,
                     has_alert=bool(has_alert),
@@ -131,13 +132,17 @@ class ExcursionReview(Struct, kw_only=True):
                 self._replay(connection, series, watch, limit)
             watch.changed = None
         for name, tracker in tuple(watch.trackers.items()):
-            if name in limits and series.key.source in self.running:
+            if name in limits:
                 tracker.set_limit(limits[name])
             else:
                 del watch.trackers[name]
                 cancel = "DELETE FROM excursions WHERE series = ? AND name = ? AND ended_at = 0"
                 connection.execute(cancel, (series.id, name))
-        watch.advance(series, self.uploads.get(series.node, DeviceUpload()))
+        upload = self.uploads.get(series.node, DeviceUpload())
+        if series.key.source in self.running:
+            watch.advance(series, upload)
+        else:
+            watch.interrupt(series, upload)
 
     def _replay(
         self, connection: Connection, series: StoredSeries, watch: SeriesWatch, limit: MetricLimit
@@ -153,6 +158,14 @@ class ExcursionReview(Struct, kw_only=True):
         points = tables.read_points(connection, series.id, since, series.newest.at + 1)
         self._replayed += len(points)
         _save_excursions(connection, series.id, watch.replay(limit, points, stored))
+
+
+def oldest_unreported_time(connection: Connection) -> float:
+    """Return from when points must outlast the retention, for a replay or a notification."""
+    states = connection.execute("SELECT state FROM excursion_watches")
+    ranges = filter(None, (_decode_watch(state).changed for (state,) in states))
+    due = connection.execute("SELECT began_at FROM excursions WHERE notified_until < ended_at")
+    return float(min((each[0] for each in (*ranges, *due)), default=math.inf))
 
 
 def mark_notified(connection: Connection, rows: Iterable[SeriesExcursion]) -> None:

@@ -7,9 +7,10 @@ range, which is replayed from the history when the devices have delivered their 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker, MetricLimit
-from edge.telemetry.series import STALE_WINDOWS_MIN, SeriesPoint
+from edge.telemetry.series import SeriesPoint, hold_time
 from edge.units import HOUR, MINUTE
 from hub.series.records import SeriesChange, StoredSeries
 
@@ -28,6 +29,7 @@ class DeviceUpload(Struct, frozen=True):
     has_backlog: bool = False
     complete_until: float = 0.0
     """The batch's ``until``: the hub has all windows that end by then."""
+    send_every: int = 0
 
 
 class HistoryGap(Struct):
@@ -122,6 +124,15 @@ class SeriesWatch(Struct, omit_defaults=True):
                 until = upload.complete_until
                 tracker.advance(until, may_hold=self._may_hold(tracker, until))
 
+    def interrupt(self, series: StoredSeries, upload: DeviceUpload) -> None:
+        """End the excursions of a series that no replica records. Its backlog may still arrive."""
+        end = series.newest.at + series.newest.seconds
+        for tracker in self.trackers.values():
+            if active := tracker.active:
+                tracker.excursions[-1] = replace(active, ended_at=end, is_interrupted=True)
+            if upload.complete_until > end:
+                tracker.pending = None
+
     def replay(
         self, limit: MetricLimit, points: Iterable[SeriesPoint], stored: Sequence[StoredExcursion]
     ) -> list[StoredExcursion]:
@@ -187,7 +198,7 @@ class SeriesWatch(Struct, omit_defaults=True):
 
 def _reach(limit: MetricLimit, window: int) -> float:
     """Return over how many seconds one point can decide whether there is an excursion."""
-    hold = max(limit.stale_after, STALE_WINDOWS_MIN * window) if limit.duration else 0.0
+    hold = hold_time(limit.stale_after, window) if limit.duration else 0.0
     return window + limit.duration + hold
 
 

@@ -6,11 +6,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import names
 from edge.api.series import SeriesRow
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry import sources
-from edge.telemetry.series import READING_LEAD_MAX, STALE_WINDOWS_MIN, SeriesKey, SeriesPoint
+from edge.telemetry.series import READING_LEAD_MAX, SeriesKey, SeriesPoint, hold_time
 from hub.store.state import FleetView
 
 
@@ -98,7 +97,7 @@ class RowCache:
         point = series.newest
         deployment, workload = sources.split_source(source)
         configured = self._stale_after.get((deployment, workload), DEFAULT_STALE_AFTER)
-        stale_after = max(configured, STALE_WINDOWS_MIN * point.seconds)
+        stale_after = hold_time(configured, point.seconds)
         # The device may be holding newer points until its next batch.
         stale_at = point.at + stale_after + series.send_every
         is_recent = point.at - READING_LEAD_MAX <= now <= stale_at
@@ -111,7 +110,7 @@ class RowCache:
             source=source,
             sensor=sensor,
             metric=metric,
-            site=names.site_and_number(source)[0] or series.site,
+            site=series.site,
             node=series.node,
             at=point.at,
             window=point.seconds,

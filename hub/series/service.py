@@ -11,18 +11,13 @@ from pathlib import Path
 from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import decoding
-from edge.api.series import (
-    DroppedPoints,
-    DropReason,
-    HeldBatches,
-    HoldReason,
-    SeriesRow,
-    SeriesStorage,
-)
+from edge.api.series import SeriesRow
 from edge.async_events import wait_for_event
 from edge.errors import StoreError
+from edge.health import Kind, Problem
 from edge.rate_limit import RateLimit
 from edge.telemetry.series import (
     BATCH_MAX_BYTES,
@@ -38,8 +33,9 @@ from hub.series.admission import BatchValidator, RecentSites
 from hub.series.alert_rules import RuleLookup, SeriesAlerts
 from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
 from hub.series.clock import ClockGuard
-from hub.series.database import CORRUPT_FILE, MetricsDatabase
+from hub.series.database import MetricsDatabase
 from hub.series.excursion_watch import DeviceUpload
+from hub.series.problems import IntakeIncidents
 from hub.series.records import RowCache
 from hub.settings import DEFAULT_METRICS_MAX_SIZE, DEFAULT_METRICS_RETENTION
 from hub.store.state import FleetView, HubState
@@ -67,15 +63,13 @@ class SeriesService:
         self.clock_guard = ClockGuard()
         self.uptime = clock
         """Returns seconds that never jump, once `open` has been called."""
-        self.after_commit: list[Callable[[], None]] = []
-        """Called on the event loop after points were stored or series forgotten."""
+        self.committed = asyncio.Event()
+        """Set after each commit; remote write clears it."""
         self.answers: dict[str, list[str]] = {}
         """Device name → the IDs of the batches to acknowledge."""
         self.answers_due = asyncio.Event()
-        self.losses: dict[str, tuple[str, str]] = {}
-        """An exporter that has dropped points → summary and advice, for the alerts."""
-        self.faults: dict[str, tuple[str, str]] = {}
-        """The same for one that fails, but keeps its points."""
+        self.incidents = IntakeIncidents()
+        self.export_problems: dict[Kind, Problem] = {}
         self.uploads: dict[str, DeviceUpload] = {}
         """By device name."""
         self._excursions = excursion_tables.ExcursionRecorder()
@@ -90,8 +84,6 @@ class SeriesService:
         self._rows = RowCache()
         self._sites = RecentSites()
         self._saved: dict[str, bytes] | None = None
-        self._dropped: dict[tuple[str, DropReason], DroppedPoints] = {}
-        self._held: dict[str, HeldBatches] = {}
         self._errors: dict[str, str] = {}
         self._started_at = clock()
         self._has_batches = asyncio.Event()
@@ -127,20 +119,13 @@ class SeriesService:
     async def forget(self, rows: Iterable[SeriesRow]) -> None:
         keys = {SeriesKey(row.source, row.sensor, row.metric) for row in rows}
         await self._run_in_thread(partial(self.database.forget, keys))
-        self._notify()
 
-    def status(self) -> SeriesStorage:
-        now = self._clock()
-        corrupt_at = 0.0
-        with suppress(OSError):
-            corrupt_at = self.database.path.with_name(CORRUPT_FILE).stat().st_mtime
-        return SeriesStorage(
-            error=next(iter(self._errors.values()), ""),
-            corrupt_at=corrupt_at,
-            has_clock_jumped=self.clock_guard.has_jumped,
-            dropped=tuple(each for each in self._dropped.values() if abs(now - each.at) < DAY),
-            held=tuple(each for each in self._held.values() if abs(now - each.at) < HOUR),
-        )
+    @property
+    def failure(self) -> str:
+        """Return why no batch can be acknowledged, or ""."""
+        if self.clock_guard.has_jumped:
+            return "its clock has jumped"
+        return next(iter(self._errors.values()), "")
 
     def receive(self, node: str, payload: bytes) -> str:
         """Queue an enrolled device's batch, or answer its probe; return "" or why not."""
@@ -148,22 +133,22 @@ class SeriesService:
         is_small = len(payload) <= BATCH_MAX_BYTES
         batch = decoding.try_decode(payload, SeriesBatch) if is_small else None
         if batch is None:
-            self._hold(node, "unreadable")
+            self.incidents.hold(node, "unreadable", now)
             return "malformed"
+        if self.clock_guard.has_jumped and not (batch.backlog and batch.series):
+            offsets = (point[0] for series in batch.series for point in series.points)
+            self.clock_guard.confirm(now, batch.at + max(offsets, default=0) + batch.for_s)
         if not batch.series:
+            upload = self.uploads.get(node, DeviceUpload())
             if batch.until:
-                self.uploads[node] = DeviceUpload(
-                    now, complete_until=min(batch.until, now + MINUTE)
-                )
+                upload = DeviceUpload(now, complete_until=min(batch.until, now + MINUTE))
+            self.uploads[node] = replace(upload, send_every=batch.interval)
             if not self._limiter.take(node, self.uptime()):
                 return "too-many"
             self._acknowledge(node, batch)
             return ""
-        if self.clock_guard.has_jumped and not batch.backlog:
-            offsets = (point[0] for series in batch.series for point in series.points)
-            self.clock_guard.confirm(now, batch.at + max(offsets, default=0) + batch.for_s)
         if not self._queue.add(node, payload, self.uptime()):
-            self._hold(node, "rate-limit")
+            self.incidents.hold(node, "rate-limit", now)
             return "too-many"
         self._has_batches.set()
         if batch.backlog or self._queue.size >= COMMIT_BYTES:
@@ -229,29 +214,31 @@ class SeriesService:
         accepted = [each for verdict in verdicts for each in verdict.accepted]
         result = await self._run_in_thread(partial(self.database.store, accepted, now))
         for excess in result.dropped:
-            self._count_dropped(excess.node, "too-many-series", len(excess.points))
+            self.incidents.drop(excess.node, "too-many-series", len(excess.points), now)
         for (node, batch), verdict in zip(batches, verdicts, strict=True):
             cost = result.inserted.pop(node, 0) + BACKLOG_BATCH_COST * batch.backlog
             self._queue.charge(node, cost, self.max_size, self.uptime())
             until = 0 if verdict.hold else min(batch.until, now + MINUTE)
-            self.uploads[node] = DeviceUpload(now, batch.backlog, until)
+            self.uploads[node] = DeviceUpload(now, batch.backlog, until, batch.interval)
             if verdict.hold:
-                self._hold(node, verdict.hold)
+                self.incidents.hold(node, verdict.hold, now)
             elif self._acknowledge(node, batch):
                 for reason, count in verdict.dropped.items():
-                    self._count_dropped(node, reason, count)
-        self._notify()
+                    self.incidents.drop(node, reason, count, now)
+        self.committed.set()
 
     async def maintain(self) -> None:
         """Apply the retention and the size limit, and save what a restart needs."""
         await self._load()
         now = self._observe_clock()
         expiry_time = min(now, self.clock_guard.reached)
-        trim = partial(self.database.trim, expiry_time - self.retention, self.max_size)
+        needed_since = await self.run_in_database(excursion_tables.oldest_unreported_time)
+        expired_before = min(expiry_time - self.retention, needed_since)
+        trim = partial(self.database.trim, expired_before, self.max_size)
         has_more = True
         while has_more:
             evicted, has_more = await self._run_in_thread(trim)
-            self._count_dropped("", "size-limit", evicted)
+            self.incidents.drop("", "size-limit", evicted, now)
         self._sites.refresh(self._get_state(), expiry_time)
         values = {
             "sites": msgspec.json.encode(self._sites),
@@ -280,25 +267,9 @@ class SeriesService:
             return False
         self.answers[node] = [*self.answers.get(node, ()), batch.id][-BATCHES_PER_DEVICE_MAX:]
         self.answers_due.set()
-        if node in self._held and not batch.backlog:
-            del self._held[node]
+        if not batch.backlog:
+            self.incidents.held.pop(node, None)
         return True
-
-    def _hold(self, node: str, reason: HoldReason) -> None:
-        self._held[node] = HeldBatches(node=node, reason=reason, at=self._clock())
-
-    def _count_dropped(self, node: str, reason: DropReason, points: int) -> None:
-        if not points:
-            return
-        now = self._clock()
-        before = self._dropped.get((node, reason))
-        if before and now - before.at < DAY:
-            points += before.points
-        self._dropped[node, reason] = DroppedPoints(node=node, reason=reason, points=points, at=now)
-
-    def _notify(self) -> None:
-        for callback in self.after_commit:
-            callback()
 
     async def _run_in_thread(self, function: Callable[[], ResultT]) -> ResultT:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function)

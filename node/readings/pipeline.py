@@ -15,7 +15,7 @@ UNANSWERED_NOTICE_DELAY = 2 * MINUTE
 PROBLEM_REPORTED_FOR = HOUR
 """How long a past loss or refusal stays in the status report."""
 FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool"})
-"""The problems that raise an alert."""
+"""The problems that raise an alert, unless the hub is too old to store the readings anyway."""
 
 
 class SeriesUplink(Protocol):
@@ -53,6 +53,7 @@ class ReadingPipeline:
         """Follow the clock, write to the disk if that is due, and update the problems."""
         self.store.clock.follow_wall_clock()
         self.recorder.update_schedule()
+        self.budget.reserve(is_sending=self._uplink.accepts_series)
         self.store.correct_estimated_times(self.budget.schedule.window)
         self.sender.expire_uploads()
         is_online = self._uplink.is_connected and self.sender.is_hub_answering
@@ -96,7 +97,7 @@ class ReadingPipeline:
         window, every = map(format_exact_duration, self.budget.schedule)
         summary = f"over budget: application metrics have {window} windows, sent every {every}"
         advice = "record fewer series, or raise telemetry_budget in node.toml"
-        is_slowed = self.budget.schedule != self.budget.normal
+        is_slowed = self.budget.schedule != self.budget.normal and self._uplink.accepts_series
         self._set_problem("metrics-budget", summary, advice, is_active=is_slowed)
 
         summary = f"readings are refused: {TOO_MANY_SERIES}"
@@ -115,6 +116,7 @@ class ReadingPipeline:
 
     def _set_problem(self, kind: str, summary: str, advice: str, *, is_active: bool) -> None:
         if is_active:
-            self._problems.report(kind, summary, advice, is_limitation=kind not in FAULT_KINDS)
+            is_fault = kind in FAULT_KINDS and self._uplink.accepts_series
+            self._problems.report(kind, summary, advice, is_limitation=not is_fault)
         else:
             self._problems.resolve(kind)

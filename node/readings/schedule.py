@@ -71,6 +71,7 @@ class SeriesBudget:
         self._total = profile.telemetry_budget
         self._shared = shared
         self._debt = 0.0
+        self._daily = 0.0
         self._updated_at = uptime
 
     @property
@@ -87,7 +88,7 @@ class SeriesBudget:
 
     def update(self, series: Collection[SeriesUsage], uptime: float) -> None:
         """Pay off charges for the time that has passed, and choose the schedule."""
-        repaid = self._shared.reserved * (uptime - self._updated_at) / DAY
+        repaid = self._daily * (uptime - self._updated_at) / DAY
         self._debt = max(0.0, self._debt - repaid)
         self._updated_at = uptime
         self.has_series = bool(series)
@@ -102,7 +103,10 @@ class SeriesBudget:
         self.schedule = schedule
         # Retries, alerts and backdated readings come on top of the schedule.
         extra = max(0.0, self._debt - size)
-        self._shared.reserved = min(self.allowance, daily + extra * DAY / HOUR)
+        self._daily = min(self.allowance, daily + extra * DAY / HOUR)
+
+    def reserve(self, *, is_sending: bool) -> None:
+        self._shared.reserved = self._daily if is_sending else 0.0
 
     def _schedules(self) -> Iterator[SendSchedule]:
         yield self.normal

@@ -60,6 +60,7 @@ class SeriesSender:
         self._close_delay = rng.uniform(*CLOSE_DELAY_RANGE)
         self._pending: list[PendingUpload] = []
         self._sent_period: float | None = None
+        self._announced_interval = 0
         self._is_draining = False
         self._is_urgent = False
         self._probe_at = 0.0
@@ -109,6 +110,8 @@ class SeriesSender:
         payloads = self._upload(can_read=can_read, is_scheduled=is_due)
         if payloads:
             self._sent_period = period
+        elif self._budget.schedule.every > self._announced_interval:
+            return self._probe()  # the hub adds the interval to `missing_for`
         return payloads
 
     def expire_uploads(self) -> None:
@@ -235,11 +238,14 @@ class SeriesSender:
     ) -> list[bytes]:
         every = self._budget.schedule.every
         payloads = []
-        packed = list(batches.pack_batches(sent)) or [SeriesBatch(id="")]
+        self._announced_interval = every
+        clock = self._store.clock
+        at = int(clock.now()) if upload.is_probe and clock.is_known else 0
+        packed = list(batches.pack_batches(sent)) or [SeriesBatch(id="", at=at)]
         for batch in packed:
             has_more = has_backlog or batch is not packed[-1]
             batch_id = self._rng.randbytes(4).hex()
-            every_s = every if every > batch.for_s > 0 else 0
+            every_s = every if every > batch.for_s else 0
             until = 0 if has_more or upload.is_probe else self.closed_until()
             named = replace(batch, id=batch_id, until=until, every_s=every_s, backlog=has_more)
             payloads.append(msgspec.json.encode(named))

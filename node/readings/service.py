@@ -18,12 +18,12 @@ from node.readings.recorder import TOO_MANY_BACKDATED, Reading
 from node.readings.schedule import SeriesBudget
 from node.readings.store import ReadingStore
 from node.runs import clock
+from node.runs.scheduler import BOOT_ID_PATH
 from node.settings import Settings
 from node.telemetry.budget import BandwidthBudget
 from node.telemetry.custom_metrics import ErrorResponse
 from node.uplink.hub_connection import HubConnection
 
-BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 SEND_PAUSE = 0.1
 """Seconds between uploads, which leaves the link and the CPU to others during a backlog."""
 

@@ -144,6 +144,10 @@ class SensorDevice:
         return {each.kind for each in self._problems.current()}
 
     @property
+    def has_fault(self) -> bool:
+        return not all(each.is_limitation for each in self._problems.current())
+
+    @property
     def segments(self) -> list[Path]:
         return sorted(self.settings.readings_folder.glob("*.segment"))
 

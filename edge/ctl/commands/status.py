@@ -22,7 +22,10 @@ def status(opts: GlobalOptions) -> int:
     """
     with open_fleet(opts.context) as fleet:
         rows = health_rows.collect_rows(fleet)
-        summary = overview.summarise(rows, health_rows.fetch_alerts(fleet))
+        series = []
+        if any(w.alerts for each in rows.ledger.deployments.values() for w in each.workloads):
+            series = list(fleet.hub.list_series({"state": "above,below,pending"}))
+        summary = overview.summarise(rows, health_rows.fetch_alerts(fleet), series)
     columns = UNLIMITED_COLUMNS if opts.is_wide else terminal.size()[0]
     opts.print_result(summary, overview.format_overview(summary, columns))
     return ExitCode.OK if summary.ok else ExitCode.FAILURE

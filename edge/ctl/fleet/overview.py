@@ -9,6 +9,7 @@ from edge import health, legacy_status, rollout_status
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.series import SeriesRow
 from edge.documents import Deployment
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
@@ -55,9 +56,13 @@ class Overview(Struct, frozen=True, kw_only=True):
     alerts: tuple[Item, ...]
     silenced_sites: tuple[str, ...]
     addresses: tuple[SiteAddress, ...]
+    series_beyond_limit: int = 0
+    """Includes the series whose ``for`` has not passed, which alone leave `ok` true."""
 
 
-def summarise(rows: FleetRows, alerts: Sequence[AlertRow]) -> Overview:
+def summarise(
+    rows: FleetRows, alerts: Sequence[AlertRow], series: Sequence[SeriesRow] = ()
+) -> Overview:
     """Sort what needs attention into sections. Alerts alone can be delayed or silenced."""
     problems = [each for each in health.find_problems(rows) if each.needs_attention]
     verified = rows.ledger.deployments
@@ -87,7 +92,7 @@ def summarise(rows: FleetRows, alerts: Sequence[AlertRow]) -> Overview:
     )
     return Overview(
         fleet=rows.ledger.fleet,
-        ok=not problems and not alerts,
+        ok=not (problems or alerts or any(each.state in {"above", "below"} for each in series)),
         stale=any(each.kind in STALE_KINDS for each in problems),
         problems=tuple(map(_other_problem, sorted(others, key=lambda e: e.severity != "error"))),
         devices=_sort(_device(row, by_device[name]) for name, row in rows.devices.items()),
@@ -99,14 +104,13 @@ def summarise(rows: FleetRows, alerts: Sequence[AlertRow]) -> Overview:
         alerts=tuple(map(_alert, sorted(alerts, key=lambda e: (e.is_resolving, -e.began_at)))),
         silenced_sites=tuple(sorted(rows.ledger.quiet(rows.trusted_now))),
         addresses=tuple(list_addresses(rows)),
+        series_beyond_limit=sum(each.limit is not None for each in series),
     )
 
 
 def format_overview(overview: Overview, columns: int) -> str:
     """Format a fleet's status in at most 23 lines; all but the counts are cut at ``columns``."""
-    lines = [f"Fleet {overview.fleet}: {'OK' if overview.ok else 'needs attention'}"]
-    if overview.stale:
-        lines[0] += "; device and replica states are stale"
+    lines = [f"Fleet {overview.fleet}: {_headline(overview)}"]
     limit = SECTION_LINES_MAX_WITH_PROBLEMS if overview.problems else SECTION_LINES_MAX
     if problems := overview.problems:
         lines.append(f"{'Problems:':13}{len(problems)}; `edgectl doctor` suggests fixes")
@@ -128,6 +132,15 @@ def format_overview(overview: Overview, columns: int) -> str:
         silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"
         lines.append(_shorten(silenced, columns))
     return "\n".join(lines)
+
+
+def _headline(overview: Overview) -> str:
+    parts = [] if overview.ok else ["needs attention"]
+    if overview.stale:
+        parts.append("device and replica states are stale")
+    elif count := overview.series_beyond_limit:
+        parts.append(f"{count} series beyond a limit; see `edgectl metrics`")
+    return "; ".join(parts) or "OK"
 
 
 def _list_items(items: Sequence[Item], command: str, limit: int) -> Iterator[str]:

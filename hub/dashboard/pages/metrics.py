@@ -120,7 +120,13 @@ def _chart_key(row: SeriesRow) -> tuple[str, str]:
 
 def _sort_key(row: SeriesRow) -> tuple[object, ...]:
     name = natural_sort_key(f"{row.source} {row.sensor}")
-    return row.limit is None, row.state != "missing", not row.limits, _chart_key(row), name
+    return (
+        row.state not in ALERTING_STATES,
+        row.limit is None,
+        not row.limits,
+        _chart_key(row),
+        name,
+    )
 
 
 def _describe_state(row: SeriesRow, clock: TimeFormatter) -> str:

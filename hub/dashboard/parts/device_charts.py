@@ -6,7 +6,7 @@ from statistics import median
 
 from edge.api.telemetry import Point
 from edge.model.metrics import DEFAULT_STALE_AFTER
-from edge.telemetry.series import STALE_WINDOWS_MIN, SeriesPoint
+from edge.telemetry.series import SeriesPoint, hold_time
 from edge.units import KIB, MIB
 from hub.dashboard.parts.chart_axes import TimeAxis
 from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
@@ -38,7 +38,7 @@ def draw_device_charts(
 def _series(name: str, samples: Sequence[Point], divisor: int, now: float) -> ChartSeries:
     """Convert samples to the chart's unit. What counts as a gap depends on their interval."""
     intervals = [after.at - before.at for before, after in pairwise(samples)]
-    gap = max(DEFAULT_STALE_AFTER, STALE_WINDOWS_MIN * median(intervals or [0.0]))
+    gap = hold_time(DEFAULT_STALE_AFTER, median(intervals or [0.0]))
     points = []
     for each in samples:
         low, last, high = (round(value / divisor, 1) for value in (each.low, each.last, each.high))

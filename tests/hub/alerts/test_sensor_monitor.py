@@ -11,6 +11,7 @@ import pytest
 
 from edge.api.alerts import AlertRow
 from edge.ctl.fleet import overview
+from edge.health import FleetRows, Kind, Problem, Subject
 from edge.model import DeviceProblem
 from edge.model.metrics import AlertRule
 from edge.telemetry.series import BatchSeries, SeriesBatch
@@ -88,7 +89,7 @@ class ColdRoom:
         await self.writer.flush()
 
     async def send(
-        self, values: Mapping[int, float], sensor="f1", *, backlog=False, node="n1"
+        self, values: Mapping[int, float], sensor="f1", *, backlog=False, node="n1", **changes
     ) -> None:
         points = tuple((at(minute), v, v, v) for minute, v in values.items())
         series = BatchSeries(of=SOURCE, sensor=sensor, name="temp_c", points=points)
@@ -96,6 +97,7 @@ class ColdRoom:
         batch = SeriesBatch(
             id="1", for_s=60, backlog=backlog, until=until, series=(series,) if points else ()
         )
+        batch = msgspec.structs.replace(batch, **changes)
         assert not self.writer.series.receive(node, msgspec.json.encode(batch))
         await self.writer.series.commit()
 
@@ -369,6 +371,93 @@ async def test_dropped_readings_raise_an_alert(room, subject):
         room.writer.series.max_size = 1
         await room.writer.series.maintain()
     else:
-        room.writer.series.losses[subject] = ("s", "a")
+        problem = Problem(Kind.METRICS_DROPPED, Subject(subject), "warning", "s", "a")
+        room.writer.series.export_problems[problem.kind] = problem
     await room.wait(5)
     assert [each.subjects for each in room.notified("metrics-dropped")] == [(subject,)]
+
+
+@pytest.mark.parametrize("duration", [0.0, 600.0])
+@pytest.mark.parametrize("warm_until", [30, 40])
+async def test_a_backlog_that_arrives_after_a_stop_notifies_once(room, duration, warm_until):
+    await room.deploy(every="", above=-15.0, duration=duration)
+    await room.wait(60)
+    await room.send(curve(0, 25, range(10, 25)), backlog=True)
+    await room.wait(61)
+    await room.send(curve(25, 40, range(warm_until)))
+    await room.wait(65)
+    await room.deploy(above=-15.0, duration=duration)
+    await room.live(curve(70, 75))
+    assert room.periods() == [(at(10), at(warm_until))]
+
+
+@pytest.mark.parametrize(("duration", "count"), [(0.0, 2), (600.0, 0)])
+async def test_the_last_window_of_a_stopped_workload_raises_no_new_alert(room, duration, count):
+    await room.deploy(above=-15.0, duration=duration)
+    await room.live(curve(0, 4, range(4)))
+    await room.deploy(every="", above=-15.0, duration=duration)
+    await room.live({4: WARM})
+    await room.wait(20)
+    await room.send({})
+    await room.wait(22)
+    assert [each.limit for each in room.rows()] == [None]
+    await room.deploy(above=-15.0, duration=duration)
+    await room.live(curve(23, 27))
+    assert len(room.notified()) == count
+
+
+async def test_a_backlog_that_is_older_than_the_retention_notifies_and_then_expires(room):
+    service = room.writer.series
+    service.retention = 3600
+    room.clock.now = at(300)
+    for start in (0, 20):
+        await room.send(curve(start, start + 20, range(5, 30)), backlog=not start)
+        await service.maintain()
+    await room.wait(302)
+    assert room.periods() == [(at(5), at(30))]
+    await service.maintain()
+    assert not room.rows()
+
+
+async def test_a_slow_uplink_has_its_interval_for_the_first_reading(room):
+    await room.deploy(missing_for=300.0)
+    await room.send({}, until=0, every_s=3600)
+    await room.wait(65)
+    assert not room.notified("metric-missing")
+    await room.wait(80)
+    assert room.notified("metric-missing")
+
+
+@pytest.mark.parametrize("is_approximate", [False, True])
+async def test_a_notification_marks_estimated_times(room, is_approximate):
+    await room.wait(10)
+    await room.send(curve(0, 10, range(3, 6)), approximate=is_approximate)
+    await room.wait(11)
+    assert ["approximate" in each.text for each in room.notified()] == [is_approximate]
+
+
+async def test_status_shows_a_value_beyond_its_limit_without_an_alert(room):
+    await room.deploy(above=-15.0, duration=180.0)
+    await offline_hub.post(room.writer, signed(builders.maintenance(until=at(40))))
+    rows = FleetRows(ledger=builders.empty_ledger(), now=NOW, nodes=(), replicas=())
+    results = []
+    for start in (0, 2, 4):
+        await room.live(curve(start, start + 2, range(2, 6)))
+        status = overview.summarise(rows, [], room.rows())
+        results.append((status.ok, "OK" in overview.format_overview(status, 80)))
+    assert results == [(True, True), (True, False), (False, False)]
+
+
+@pytest.mark.parametrize("sensor", ["", "f1"])
+async def test_flat_posts_alone_raise_no_alert_about_the_history(room, sensor):
+    await room.deploy()
+    service = room.writer.series
+    service.max_size = 10_000
+    await room.live({0: COLD}, sensor)
+    await service.maintain()
+    await room.live({1: COLD}, sensor)
+    service.uptime = lambda: room.clock.now - 7200
+    await room.send({})
+    await room.wait(10)
+    for kind in ("metrics-dropped", "metrics-delayed"):
+        assert bool(room.notified(kind)) == bool(sensor)

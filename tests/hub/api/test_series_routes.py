@@ -71,3 +71,8 @@ def test_a_scope_reads_its_devices_and_deletes_only_its_deployments(hub):
     assert not hub.submit(a.deployment("cold", scope="red"), a.signing_key("red"))
     assert not hub.submit(a.tombstone("cold", scope="red"), a.signing_key("red"))
     assert sensors(ask(hub, "DELETE", "?deployment=cold", "red")) == "abc"
+
+
+def test_series_can_be_selected_by_state(hub):
+    assert sensors(ask(hub, "GET", "?state=stale,ok")) == "cab"
+    assert not sensors(ask(hub, "GET", "?state=above,below"))

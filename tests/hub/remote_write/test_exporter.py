@@ -5,6 +5,7 @@ import struct
 import pytest
 
 from edge.errors import ConfigError
+from edge.health import Kind
 from edge.units import DAY
 from hub import settings
 from hub.remote_write.exporter import RemoteWriteExporter
@@ -85,12 +86,12 @@ async def test_a_receiver_that_refuses_every_request_loses_nothing(writer, serve
     await store(writer, -1, 0)
     server.status = status
     assert str(status) in await exporter.export_queued()
-    assert writer.series.faults
+    assert Kind.METRICS_DELAYED in writer.series.export_problems
     server.status = 204
     server.posted.clear()
     await exporter.export_queued()
     assert posted_minutes(server) == [[-1, 0]]
-    assert writer.series.faults == writer.series.losses == {}
+    assert not writer.series.export_problems
 
 
 async def test_a_full_outbox_drops_the_oldest_and_reports_it_for_a_day(writer, server):
@@ -101,10 +102,10 @@ async def test_a_full_outbox_drops_the_oldest_and_reports_it_for_a_day(writer, s
     await store(writer, -5, -4, -3)
     await exporter.export_queued()
     assert posted_minutes(server) == [[-1, 0], [-2], [-5, -4, -3]]
-    assert "dropped 2 " in writer.series.losses["remote write"][0]
+    assert "dropped 2 " in writer.series.export_problems[Kind.METRICS_DROPPED].summary
     writer.clock.now += DAY
     await exporter.export_queued()
-    assert not writer.series.losses
+    assert not writer.series.export_problems
 
 
 async def test_a_forgotten_series_is_not_sent(writer, server):

@@ -62,10 +62,10 @@ class Hub:
         return await self.series.points(1, 0, 2 * NOW, step)
 
     def dropped(self):
-        return {each.reason: each.points for each in self.series.status().dropped}
+        return {each.reason: each.points for each in self.series.incidents.dropped.values()}
 
     def held(self):
-        return [each.reason for each in self.series.status().held]
+        return [each.reason for each in self.series.incidents.held.values()]
 
 
 @pytest.fixture
@@ -164,7 +164,13 @@ async def test_a_restored_hub_drops_nothing_until_it_has_caught_up(hub):
     offline_hub.report(hub.writer, FAR, 2, held=(held,))
     assert not await hub.send(node="far")
     assert (hub.held(), hub.dropped()) == (["hub-behind"], {})
+    assert not await hub.send()  # the lost document could have its alert rules
+    assert not hub.rows()
     await hub.submit(moved)
+    state = hub.writer.state
+    for seconds in (100, 200):
+        state.recovery.expire_requests(state.cache, (), NOW + seconds)
+    assert await hub.send()
     assert await hub.send(node="far")
     assert (len(hub.rows()), hub.held()) == (1, [])
 
@@ -270,7 +276,7 @@ async def test_a_corrupt_file_is_moved_aside(hub, is_running):
     path.write_bytes(b"x" * path.stat().st_size)
     with pytest.raises(StoreError):
         await hub.send()
-    assert hub.series.status().corrupt_at
+    assert hub.series.database.corrupt_at()
     assert not hub.series.answers
     assert await hub.send(sensors=["new"])
     assert [row.sensor for row in hub.rows()] == ["new"]
@@ -293,3 +299,10 @@ async def test_the_file_of_a_newer_release_is_left_unchanged(hub):
     with pytest.raises(StoreError):
         await hub.send()
     assert path.read_bytes() == before
+
+
+async def test_a_probe_confirms_a_corrected_hub_clock(hub):
+    await hub.send()
+    hub.clock.now += 2 * HOUR
+    assert not await hub.send(sensors=[], backlog=True)
+    assert await hub.send(sensors=[], backlog=True, at=NOW + 7200)

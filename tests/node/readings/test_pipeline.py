@@ -276,3 +276,27 @@ async def test_many_series_keep_their_extremes_within_the_budget(
     highs = {at: each[2] for (key, at), each in device.expected.items() if key == series_key()}
     for start, end, high in spans:
         assert high == max(each for at, each in highs.items() if start <= at < end)
+
+
+async def test_old_hub_causes_no_fault_and_keeps_the_whole_budget(device):
+    device.hub.accepts_series = False
+    await device.run(20 * DAY, series=1, step=int(DAY / 2))
+    assert "metrics-dropped" in device.problems
+    assert not device.has_fault
+    assert not device.bandwidth.reserved
+    device.hub.accepts_series = True
+    await device.run(10)
+    assert device.has_fault
+    assert device.bandwidth.reserved
+
+
+async def test_hub_learns_the_time_and_the_interval_before_the_first_point(tmp_path):
+    device = SensorDevice(tmp_path, "metered")
+    for series in (1, 32):
+        await device.run(20, series)
+        probe = device.hub.received[-1]
+        assert (probe.at, probe.interval) == (
+            device.now - 10,
+            device.pipeline.budget.schedule.every,
+        )
+    assert not device.hub.points
