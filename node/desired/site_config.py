@@ -245,7 +245,7 @@ def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | No
 def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
     """Return the revisions that neighbours announced, unless an update has ended the failover.
 
-    Such an update is never announced: the owner only stops claiming the replica, and still runs it.
+    Such an update is never announced: the owner still runs the replica, but no longer claims to.
     """
 
     def is_outdated(slot: str, version: int) -> bool:
@@ -392,6 +392,11 @@ class SiteConfig(Struct, kw_only=True):
             entry = self._known[slot]
             if entry and not slot_kinds.is_autoscaled_replica(entry.workload, slot):
                 yield slot
+
+    def has_fixed_replica(self, slot: str) -> bool:
+        """Return whether the newest revision has a replica, whatever the autoscaler decides."""
+        spec = replica_spec(slot, 0, {}, self.ledger.deployments.get(deployment_of(slot)))
+        return spec is not None and not slot_kinds.is_autoscaled_replica(spec[1], slot)
 
     def find_movable_replica(self, slot: str) -> MovableReplica | None:
         """Return the replica with this ID and its workload, or None if it cannot fail over."""

@@ -26,7 +26,11 @@ from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig, current_announcements
 from node.failover import colocation, takeover_order
-from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
+from node.failover.claims import (
+    OWNERSHIP_CLAIM_TOMBSTONE,
+    OwnershipClaim,
+    ReplicaOwnershipAnnouncer,
+)
 from node.failover.drains import DrainedReplicas
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
@@ -274,6 +278,7 @@ class FailoverLoop:
             self.failover.release_replica(Slot(slot))
         self._forget_outdated_announcements()
         inputs = self._constrained_input(view, now)
+        self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self.failover.voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
         if not self._save_state():
@@ -536,6 +541,23 @@ class FailoverLoop:
             if self.agent.assigned_revision(slot) not in {0, version}:
                 del self.failover.ownership.versions[Slot(slot)]
 
+    def _is_term_needed(self, slot: Slot) -> bool:
+        return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
+
+    def _dormant_claims(self) -> dict[Slot, OwnershipClaim]:
+        """Return claims to the local replicas whose failover an update has ended.
+
+        A standby that missed the update would take over an unclaimed replica. The state
+        ``prepared`` prevents that without contesting the ownership.
+        """
+        return {
+            slot: OwnershipClaim(
+                slot=slot, device=self.failover.me, term=term, version=version, state="prepared"
+            )
+            for slot, term in self.failover.ownership.dormant.items()
+            if (version := self.agent.assigned_revision(slot))
+        }
+
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed
         now = self.clock()
@@ -580,7 +602,8 @@ class FailoverLoop:
 
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
         """Gossip which replicas this device claims, when that changes or a peer comes back."""
-        for slot, body in self._announcer.claims_to_gossip(view, outcome.claims).items():
+        claims = {**self._dormant_claims(), **outcome.claims}
+        for slot, body in self._announcer.claims_to_gossip(view, claims).items():
             if body == OWNERSHIP_CLAIM_TOMBSTONE:
                 self.mesh.withdraw(slot)
             else:

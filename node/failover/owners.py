@@ -5,7 +5,7 @@ failover plan or assignments, a neighbour's claim, or this device's own takeover
 device's votes for leases, are on disk before they are acted on.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 
 import msgspec
 from msgspec import Struct, field
@@ -61,6 +61,9 @@ class OwnershipTable(Struct):
     ended: dict[Slot, int] = field(default_factory=dict)
     """Job replica ID → the last finished run that its owner announced, even if it is gone."""
 
+    dormant: dict[Slot, int] = field(default_factory=dict)
+    """Replica ID → the last term of a replica that still exists, but no longer fails over."""
+
     def copy(self) -> "OwnershipTable":
         """Return a copy of the ownership table, to revert to if saving fails."""
         return OwnershipTable(
@@ -71,7 +74,23 @@ class OwnershipTable(Struct):
             awaited={**self.awaited},
             versions={**self.versions},
             ended={**self.ended},
+            dormant={**self.dormant},
         )
+
+    def owners_to_save(self) -> dict[Slot, ReplicaOwner]:
+        """Return the owners, and each dormant term as an entry without a device."""
+        unowned = {slot: ReplicaOwner(device="", term=term) for slot, term in self.dormant.items()}
+        return unowned | self.owners
+
+    def keep_dormant_terms(self, movable: Container[Slot], exists: Callable[[Slot], bool]) -> None:
+        """Remember the terms of replicas whose failover has ended, before they are pruned."""
+        ended = {slot: each.term for slot, each in self.owners.items() if slot not in movable}
+        self.dormant = {slot: term for slot, term in (self.dormant | ended).items() if exists(slot)}
+
+    def restore_dormant_terms(self) -> None:
+        """Raise the term of each replica that has an owner again to at least its dormant term."""
+        for slot in self.dormant.keys() & self.owners.keys():
+            self.raise_term(slot, max(self.current_term(slot), self.dormant.pop(slot)))
 
     def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
         """Return the revision that each replica last ran, from gossip or else the failover plan."""
@@ -149,7 +168,7 @@ class OwnershipTable(Struct):
         self.owners[slot] = msgspec.structs.replace(self.owners[slot], term=term)
 
     def prune_removed_replicas(self, slots: Iterable[Slot]) -> None:
-        """Forget replicas that no deployment has any more."""
+        """Forget the owners of all replicas but these."""
         for slot in self.owners.keys() - set(slots):
             del self.owners[slot]
             self.versions.pop(slot, None)

@@ -82,7 +82,7 @@ class FailoverStateMachine:
     def persistent_state(self) -> SavedFailoverState:
         """Return the failover state that must survive a power cut."""
         return SavedFailoverState(
-            owners={**self.ownership.owners},
+            owners=self.ownership.owners_to_save(),
             promised=dict(self.voter.terms),
             notes={slot: (e.term, e.serial, e.text) for slot, e in self.voter.notes.items()},
             longest=self.voter.longest_lease,
@@ -106,6 +106,7 @@ class FailoverStateMachine:
         self._apply_hub_documents(inputs, undecided, now)
         conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
+        self.ownership.restore_dormant_terms()  # any earlier, it would hide the owner's claim
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)

@@ -1,0 +1,41 @@
+"""An update turns a replica's failover off, and a later one may turn it on again."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from tests.sim.test_commands import SERVICE, deploy, world
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("world", [{"a": 3}], indirect=True)
+def test_standby_keeps_its_term_while_failover_is_off(world, together) -> None:
+    def set_failover(mode: str) -> None:
+        workloads = dict.fromkeys(("db", "web"), SERVICE | {"failover": mode})
+        assert deploy(world, workloads, together=together) == ExitCode.OK
+        world.run_for(10)
+
+    set_failover("strict")
+    owners = {each.node for each in world.container_runs}
+    standby = world.nodes[min(world.nodes.keys() - owners)]
+    standby.daemon.site.failover.ownership.raise_term("shop/web.1", 7)
+    set_failover("none")
+    standby.cut_power()
+    standby.boot()
+    world.run_for(10)
+    set_failover("strict")
+    assert standby.daemon.site.failover.ownership.current_term("shop/web.1") >= 7
+    assert {each.node for each in world.container_runs} == owners
+
+
+@pytest.mark.parametrize("old", ["strict", "available"])
+def test_standby_that_misses_the_end_of_failover_starts_no_second_copy(world, old) -> None:
+    assert deploy(world, {"db": SERVICE | {"failover": old}}) == ExitCode.OK
+    (first,) = world.run_for(5).container_runs
+    standbys = sorted(world.nodes.keys() - {first.node})
+    world.network.cut_links(network.links_between_groups(standbys, [network.BROKER]))
+    assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
+    assert {each.node for each in world.run_for(60).container_runs} == {first.node}
