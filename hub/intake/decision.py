@@ -387,6 +387,7 @@ def _drain_input(
     return drains.DrainInput(
         statuses=snapshot.statuses,
         deployments=targets.deployments,
+        outgoing={**targets.superseded, **{(n, e.version): e for n, e in targets.previous.items()}},
         holders=snapshot.holders,
         sealed=devices.secret_names_by_device(ledger),
         plans=ledger.plans,

@@ -10,12 +10,13 @@
 
 from collections.abc import Iterator, Mapping
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from edge import placement
 from edge.documents import Deployment, Plan, schemas
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, colocation, data_moves, volumes
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.lapsed_revisions import LapsedRevisions
@@ -30,6 +31,8 @@ class DrainInput(Struct, frozen=True, kw_only=True):
 
     statuses: Mapping[NodeName, DeviceStatus]
     deployments: Mapping[str, Deployment]
+    outgoing: RevisionsByKey = field(default_factory=dict)
+    """The old revisions that replicas keep until a rollout reaches them."""
     holders: Mapping[Slot, NodeName]
     sealed: Mapping[str, frozenset[str]]
     """The names of the secrets that each device can decrypt, by device ID."""
@@ -51,7 +54,7 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
     # A job waits until it is known which neighbour has its service.
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
-        spec = moves.find_replica_spec(inputs.deployments, slot)
+        spec = _spec_for(inputs, slot, inputs.statuses[name])
         if spec and moves.may_job_move_to_shared_volume(spec, slot, inputs.statuses[name]):
             followed = volumes.services_sharing_volume(spec[0].workloads, spec[1])
             if any((spec[0].name, each.name, name) in services for each in followed):
@@ -69,10 +72,20 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
     return status.is_reporting and now < since + REPLICA_HANDOVER_TIMEOUT
 
 
+def _spec_for(inputs: DrainInput, slot: Slot, holder: DeviceStatus) -> moves.WorkloadSpec | None:
+    """Return a replica's newest settings, or its own if a later wave of a rollout removes it."""
+    spec = moves.find_replica_spec(inputs.deployments, slot)
+    plan = inputs.plans.get(holder.site)
+    if spec or plan is None:
+        return spec
+    versions = {e.version for e in plan.slots if deployment_of(e.slot) == deployment_of(slot)}
+    return replica_spec(slot, versions.pop(), inputs.outgoing) if len(versions) == 1 else None
+
+
 def _has_successor(
     inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
-    spec = moves.find_replica_spec(inputs.deployments, slot)
+    spec = _spec_for(inputs, slot, holder)
     plan = inputs.plans.get(holder.site)
     is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):

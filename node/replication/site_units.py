@@ -57,6 +57,7 @@ def find_units(
         if change := grouping.next_change():
             result.regroups.append(change)
     _add_move_requests(result, site, deployments)
+    result.offered.update(_drained_outgoing_replicas(site, replicas))
     return result
 
 
@@ -170,6 +171,24 @@ def _idle_units(
         is_renamed = any(e.id != spec.unit.id and units.is_first_replica(e) for e in stored)
         if stored and (spec.settings or is_renamed):
             yield spec
+
+
+def _drained_outgoing_replicas(site: SiteObservation, replicas: ReplicaSpecs) -> Iterator[Slot]:
+    """Yield the drained replicas without data that a later wave removes, with their groups."""
+    ledger = site.agent.ledger
+    node = ledger.nodes.get(ledger.me)
+    if node is None or node.scheduling != "drained" or site.stored is None:
+        return
+    oldest = {revision.name: revision for revision, _ in reversed([*replicas.values()])}
+    updated = {e.name for e, _ in replicas.values() if e.version != oldest[e.name].version}
+    anonymous = site.anonymous_volume_users()
+    for spec in units.local_units(oldest, site.agent.assigned):
+        name = spec.unit.deployment
+        newest = ledger.deployments.get(name)
+        is_waiting = name not in updated and is_outgoing(oldest[name].version, newest)
+        is_removed = not all(replica_spec(slot, 0, {}, newest) for slot in spec.unit.slots)
+        if is_waiting and is_removed and not units.has_data(spec, anonymous):
+            yield from map(Slot, spec.unit.slots)
 
 
 def _add_move_requests(

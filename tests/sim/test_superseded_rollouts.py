@@ -122,3 +122,31 @@ def test_removed_workload_stops_when_an_existing_one_takes_its_volume(world) -> 
     supersede(world, [{"db": plain}, {"db": plain, "api": writer}, {"db": writer}])
     finish(world, ["db"])
     assert runs(world, "api")[-1].ended_at <= runs(world, "db")[-1].began_at
+
+
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("failover", ["strict", "available"])
+@pytest.mark.parametrize("revision", [1, 2])
+def test_drain_moves_a_replica_that_a_later_wave_renames(world, revision, failover, together):
+    old = dict.fromkeys(("store", "ctl"), PER_SITE | {"failover": failover})
+    new = dict.fromkeys(("store", "oven"), old["ctl"])
+    if revision == 2:
+        supersede(world, [{"store": old["store"]}, old, new], together=together)
+    else:
+        start_rollout(world, 1, old, "north", together)
+        start_rollout(world.run_for(20), 2, new, "south", together)
+        assert run(world, "rollout pause shop") == ExitCode.OK
+    drained = runs(world, "ctl")[-1].node
+    assert run(world, f"node drain {drained} --wait --timeout 60s") == ExitCode.OK
+    assert revisions(world.run_for(20)) == all_at(revision, old)
+    assert not containers(world, [drained])
+    assert run(world, "rollout resume shop") == ExitCode.OK
+    run_until(world, lambda: revisions(world) == all_at(revision + 1, new))
+
+
+def test_drain_warns_if_it_stops_a_replica_that_a_later_wave_renames(world) -> None:
+    supersede(world, [{name: STRICT | DATA} for name in ("ctl", "ctl", "oven")])
+    (old,) = containers(world)
+    start = len(world.trace.lines)
+    run(world, f"node drain {old.node} --wait --timeout 60s")
+    assert any(f"warning: {old.slot}" in each.text for each in world.trace.lines[start:])

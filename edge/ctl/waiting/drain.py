@@ -54,6 +54,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         unscheduled = drain_status.unscheduled_after_drain(self.before, rows.replicas, names)
         warnings = [f"warning: {e.slot} is not running anywhere: {e.reason}" for e in unscheduled]
         warnings += [f"warning: {volume.summary}" for volume in left]
+        warnings += self._removal_warnings(rows.replicas)
         warnings += self._copy_warnings(rows.nodes)
         if problem := self._problem():
             return Progress("failed", f"cannot finish draining: {problem}", notices=warnings)
@@ -96,6 +97,20 @@ class Drain(Operation[FleetRows], kw_only=True):
         returned = [e for e in self._unmoved if (e.slot, e.node) in assigned and e not in left]
         self._unmoved = returned + [e for e in left if e.slot in slots or e.node in retried]
         return left
+
+    def _removal_warnings(self, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
+        """Yield a warning for each replica that stopped because only an old revision has it."""
+        present = {row.slot for row in replicas}
+        for row in self.before:
+            is_evicted = row.wanted and row.node in self.tracker.requests and "@" not in row.slot
+            newest = self.ledger.deployments.get(row.deployment)
+            is_gone = is_evicted and row.slot not in present
+            if is_gone and newest and row.workload not in newest.workloads_by_name:
+                yield (
+                    f"warning: {row.slot} stopped and was not moved, because revision"
+                    f" {newest.version} removes it; if it has data, keep {row.node} on until the"
+                    " rollout ends"
+                )
 
     def _copy_warnings(self, nodes: Iterable[NodeRow]) -> Iterator[str]:
         """Yield a warning for each original that the drain leaves without a complete copy."""
