@@ -131,9 +131,12 @@ class SensorFleet:
         )
         os.environ["EDGE_HOME"] = str(self.site.home)
         with open_fleet() as fleet:
-            count = sum(bool(row.state == "ok" and row.limits) for row in fleet.hub.list_series())
-        if count != self.size * len(SENSORS):
-            raise BenchFailed(f"{self.size} devices have only {count} current series with limits")
+
+            def is_complete() -> bool:
+                rows = [row for row in fleet.hub.list_series() if row.state == "ok" and row.limits]
+                return len(rows) == self.size * len(SENSORS)
+
+            self.site.until("every series is current and has limits", is_complete)
 
     def measure_chart(self) -> Measurement:
         now = int(time.time()) // MINUTE * MINUTE

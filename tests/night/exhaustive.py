@@ -407,7 +407,7 @@ EXHAUSTIVE_PARTS = {
     "interop": Part(
         25,
         "third-party programs",
-        ("interop",),
+        ("interop --ignore tests/interop/test_remote_write.py",),
         (
             "hub/integrations",
             "hub/telemetry",
@@ -415,6 +415,12 @@ EXHAUSTIVE_PARTS = {
             "edge/telemetry",
             "edge/ctl/integrations",
         ),
+    ),
+    "remote-write": Part(
+        15,
+        "a week's backlog to Prometheus and VictoriaMetrics",
+        ("interop -k remote_write",),
+        ("hub/remote_write", "hub/series", "node/readings"),
     ),
     "chaos": Part(
         15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")

@@ -129,7 +129,7 @@ RELEASE_PARTS = {
                 "first_fleet",
             ),
             "compose -k \"'five_services and tutti'\"",
-            "interop -k \"'prometheus or mosquitto'\"",
+            "interop -k \"'test_prometheus or behind_live or mosquitto'\"",
         ),
     ),
     "release-debian": Part(
