@@ -20,7 +20,7 @@ from edge.lab import state
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from tests.support.labs import Lab
-from tests.support.manual_node import faketime
+from tests.support.manual_node import faketime_environment
 
 AT_ONCE = 2
 SHORTEST, LONGEST = 1.5, 9.0  # seconds a fault lasts
@@ -201,9 +201,8 @@ def clock(storm: FaultInjector, node: str) -> Fault:
     machine = storm.fleet.lab.machine(node)
     words, environment = storm.fleet.daemon_command_and_env(node)
     fake_time = {
-        "LD_PRELOAD": faketime(),
+        **faketime_environment(),
         "FAKETIME": f"-{storm.rng.randrange(1, 40) * YEAR}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
     }
     storm.fleet.substrate.start(machine.name, NODE_PROGRAM, words, {**environment, **fake_time})
 

@@ -173,6 +173,7 @@ def stores(tmp_path_factory):
         hub_state = next(lab.machine("hub").rglob("hub.db")).parent
         (hub_state / "alerts.toml").write_text(f'[webhook.ops]\nurl = "{receiver.url}"\n')
         stores.restart_daemon(SECOND_DEVICE)
+        time.sleep(RECONNECT_TIME)
         deploy_example(lab)
         for site, address in ((FIRST, f"{lab.prefix}.10"), (SECOND, f"{lab.prefix}.9")):
             lab.edgectl("site", "address", site, address)

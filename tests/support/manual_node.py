@@ -19,7 +19,7 @@ from typing import Any
 from node.device.device import CERTIFICATE_FILE
 from tests.support.labs import ROOT, Lab
 
-FAKETIME = "libfaketime.so.1"
+FAKETIME = "libfaketimeMT.so.1"
 ENDS_WITHIN = 10.0
 
 
@@ -185,18 +185,21 @@ class Clock:
     def environment(self) -> dict[str, str]:
         """The variables that make a program use this clock; monotonic clocks are unaffected."""
         return {
-            "LD_PRELOAD": faketime(),
+            **faketime_environment(),
             "FAKETIME_TIMESTAMP_FILE": str(self.path),
             "FAKETIME_NO_CACHE": "1",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         }
 
 
-def faketime() -> str:
-    """Return the path of libfaketime."""
+def faketime_environment() -> dict[str, str]:
+    """Return the variables that load libfaketime for the wall clock only."""
     found = sorted(Path("/usr/lib").glob(f"*/faketime/{FAKETIME}"))
     assert found, "libfaketime is not installed: run ./dev, or apt-get install faketime"
-    return str(found[0])
+    return {
+        "LD_PRELOAD": str(found[0]),
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        "PYTHONPATH": f"{ROOT}:{ROOT}/tests/support/fake_clock",
+    }
 
 
 def daemon(lab: Lab, machine: str, program: str = "edge-node") -> int:
