@@ -8,3 +8,5 @@ umask 022
 mkdir -p "$root/mosquitto/config" "$root/mosquitto/data"
 chown 1883 "$root/mosquitto/data"
 cp --parents /usr/sbin/mosquitto $(ldd /usr/sbin/mosquitto | grep -o '/[^ ]*') "$root"
+# A bridge looks names up in a thread, for which the C library loads this one.
+cp --parents /lib/*/libgcc_s.so.1 "$root"
