@@ -28,6 +28,8 @@ from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of, workload_of
 from edge.placement import data_moves, replicated, volumes
+from edge.placement.colocation import colocated_workloads
+from edge.placement.ports import any_conflict
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
@@ -235,9 +237,26 @@ def _revert_causeless_moves(
         node = current.statuses.get(holder)
         if node and not _can_read_id(node, slot):
             continue
-        if slot in current.handed_over or not _may_leave(desired, slot, place, node):
+        local = node.assigned_replicas(current.last) if node else ()
+        may_leave = _may_leave(desired, slot, place, node) or _needs_taken_port(
+            desired, place, local
+        )
+        if slot in current.handed_over or not may_leave:
             places[slot] = holder
     return _colocated(desired, previous, owners, places)
+
+
+def _needs_taken_port(
+    desired: DesiredPlacement, place: ReplicaPlace, local: Iterable[ReplicaPlace]
+) -> bool:
+    """Return whether an update needs a host port that another deployment has on the device."""
+    spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
+    if spec is None or spec[0].version <= place.version or place.slot not in desired.places:
+        return False
+    ports = tuple(port for each in colocated_workloads(*spec) for port in each.ports)
+    others = (Slot(each.slot) for each in local if each.deployment != place.deployment)
+    specs = (moves.find_replica_spec(desired.deployments, slot) for slot in others)
+    return bool(ports) and any(each and any_conflict(ports, each[1].ports) for each in specs)
 
 
 def _colocated(
