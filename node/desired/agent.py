@@ -312,7 +312,11 @@ class Agent:
         """Return the neighbours' replicas that a rollout keeps off this device, with the reason."""
         staged = {name for name, each in self.ledger.deployments.items() if each.fallback}
         others = [e for e in slots if e not in self.assigned and deployment_of(e) in staged]
-        return refused_takeovers(others, self._rollback_policy().limits) if others else {}
+        if not others:
+            return {}
+        rules = self._rollback_policy().limits
+        futile = assigned.futile_takeovers(others, self.ledger.assigned_replicas, rules)
+        return futile | refused_takeovers(others, rules)
 
     def has_image_for_replica(self, slot: str) -> bool:
         """Return whether a replica has its image and could be started."""

@@ -30,6 +30,8 @@ from edge.documents import Assignment, Deployment
 from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
+from edge.placement.ports import any_conflict
+from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
@@ -148,16 +150,43 @@ def _is_group_staying(
 
 
 def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
-    """Return whether a replica with data of its own still waits for the hub to accept its takeover.
+    """Return whether a takeover that the hub has yet to accept may run beside updated replicas.
 
-    The hub accepts each takeover only when its data is ready, so a newer sibling may come first.
+    The hub may be away. It also waits until the data is ready, so a newer sibling may come first.
     """
     planned = rules.device.planned.get(place.slot)
     workload = rules.workload(place)
-    if not (planned and workload and workload.replicate) or planned.term >= place.term:
+    signed = rules.deployment_for_replica(place)
+    if not (planned and workload and signed) or planned.term >= place.term:
         return False
-    own = volumes.named_volumes(workload)
-    return own.isdisjoint(volumes.all_named_volumes(newest.workloads))
+    if workload.replicate:
+        own = volumes.named_volumes(workload)
+        return own.isdisjoint(volumes.all_named_volumes(newest.workloads))
+    is_renamed = any(workload.name in old for old in strict_predecessors(signed, newest).values())
+    written = set(volumes.writable_mount_sources(workload))
+    has_conflict = any(
+        any_conflict(workload.ports, each.ports)
+        or not written.isdisjoint(volumes.writable_mount_sources(each))
+        for each in newest.workloads
+    )
+    return not (signed.together or is_renamed or has_conflict)
+
+
+def futile_takeovers(
+    slots: Iterable[str], assigned: Iterable[ReplicaPlace], rules: PlacementRules
+) -> dict[str, str]:
+    """Return the replicas that this updated device would give up at once, with the reason."""
+    offered = {each.slot: each for each in assigned}
+    futile = {}
+    for slot in slots:
+        planned = rules.device.planned.get(slot)
+        newest = rules.deployments[deployment_of(slot)]
+        if planned is None or slot in offered or workload_of(slot) in newest.workloads_by_name:
+            continue
+        place = revision_choice.takeover_candidates(slot, planned.term + 1, rules)[-1].place
+        if rules.allows(place) and _may_remove(place, offered, rules):
+            futile[slot] = f"it already runs revision {newest.version}, which removes the replica"
+    return futile
 
 
 def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:

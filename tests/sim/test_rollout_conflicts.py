@@ -1,0 +1,50 @@
+"""A rollout meets replicas that it does not update."""
+
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from tests.sim import test_site_needs
+from tests.sim.test_commands import SERVICE, run
+from tests.sim.test_site_needs import ROLLOUT, device_of, disconnect, runs
+from tests.sim.test_site_rollout_edits import deploy
+
+pytestmark = pytest.mark.long
+world = test_site_needs.world
+PORT = {"ports": ["8080:80"], "order": "stop-first"}
+ON_FIRST = SERVICE | {"require": {"role": "db"}}
+
+
+@pytest.mark.parametrize("shared", [{}, {"volumes": ["data:/data"], "failover": "available"}])
+@pytest.mark.parametrize("world", [{"north": 2}], indirect=True)
+def test_updated_device_takes_over_a_removed_replica_at_most_once(world, shared) -> None:
+    old = SERVICE | {"prefer": {"role": "app"}} | shared
+    assert deploy(world, {"old": old}, {}) == ExitCode.OK
+    other = {"image": "registry.example/app:2"}
+    deploy(
+        world,
+        {"new": ON_FIRST | other | shared},
+        {"rollout": {"healthy_for": "5m"}},
+        "--timeout 15s",
+    )
+    disconnect(world, ["n1", "n2"])
+    assert device_of(world, "old").name == "n2"
+    world.nodes["n2"].cut_power()
+    ownership = world.nodes["n1"].daemon.site.failover.ownership
+    for _ in range(100):
+        world.run_for(0.2).nodes["n1"].daemon.agent.recompute_desired_state()  # as any event does
+        assert ownership.current_term("shop/old.1") <= 2
+    assert runs(world, "old")[-1].is_running == (not shared)
+
+
+def test_update_moves_a_replica_whose_new_port_is_taken(world) -> None:
+    manifest = {"name": "proxy", "workload": {"proxy": ON_FIRST | PORT}}
+    Path("proxy.toml").write_text(toml.format_manifest(manifest))
+    assert run(world, "deploy proxy.toml --yes --timeout 60s") == ExitCode.OK
+    assert deploy(world, {"web": ON_FIRST}, {}) == ExitCode.OK
+    update = {"web": SERVICE | PORT}
+    assert deploy(world, update, {"rollout": ROLLOUT}, "--timeout 60s") == ExitCode.OK
+    assert device_of(world, "web") is not device_of(world, "proxy")
+    assert len(runs(world, "proxy")) == 1
