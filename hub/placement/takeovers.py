@@ -13,6 +13,8 @@ Each takeover raises the replica's term, a counter. The device with the highest 
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import NodeName, Slot, matches_site
@@ -32,21 +34,29 @@ def find_new_failovers(
 ) -> TakenOverReplicas:
     """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
+    claimants: dict[str, Report] = {}
     for report in reports:
         for replica in reported_failovers(ledger, owners, report, targets):
             slot = Slot(replica.slot)
             rank = (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
+                claimants[report.node] = report
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
     extended = _with_group_members(targets, taken, terms)
     # A group has one term on its device. Raising a member that has it already would never end.
     return {
-        slot: (node, place)
+        slot: (node, _at_reported_revision(place, claimants[node]))
         for slot, (node, place) in sorted(extended.items())
         if slot in taken or not _is_next_term(owners.get(slot), node, place.term)
     }
+
+
+def _at_reported_revision(place: ReplicaPlace, report: Report) -> ReplicaPlace:
+    """Keep a group's member that has yet to start from inheriting another member's update."""
+    versions = [each.version for each in report.replicas if each.slot == place.slot]
+    return replace(place, version=min(place.version, max(versions, default=0) or place.version))
 
 
 def _with_group_members(

@@ -7,7 +7,7 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from tests.sim import test_site_needs
-from tests.sim.test_commands import SERVICE, run
+from tests.sim.test_commands import CRASH, SERVICE, run
 from tests.sim.test_site_needs import ROLLOUT, device_of, disconnect, runs
 from tests.sim.test_site_rollout_edits import deploy
 
@@ -48,3 +48,14 @@ def test_update_moves_a_replica_whose_new_port_is_taken(world) -> None:
     assert deploy(world, update, {"rollout": ROLLOUT}, "--timeout 60s") == ExitCode.OK
     assert device_of(world, "web") is not device_of(world, "proxy")
     assert len(runs(world, "proxy")) == 1
+
+
+def test_failover_of_a_group_does_not_repeat_a_members_failed_update(world) -> None:
+    strict = SERVICE | {"failover": "strict"}
+    old = {"db": strict, "web": strict | {"needs": ["db"]}}
+    settings = {"together": True, "rollout": ROLLOUT | {"on_failure": "pause"}}
+    assert deploy(world, old, settings) == ExitCode.OK
+    assert deploy(world, old | {"web": old["web"] | CRASH}, settings) == ExitCode.ROLLOUT_FAILED
+    since = world.run_for(15).kernel.now
+    device_of(world, "web").cut_power()
+    assert [each.version for each in runs(world.run_for(30), "web", since)] == [1]
