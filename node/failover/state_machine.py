@@ -72,6 +72,10 @@ class FailoverStateMachine:
     """Replica ID → since when its owner has been alive without announcing that it runs it."""
     _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
     """The cached list of replicas that this device is a standby for, after its cache key."""
+    _assigned: Mapping[Slot, int] | None = None
+    """The hub's assignment in the previous step."""
+    _arriving: frozenset[Slot] = frozenset()
+    """The replicas that the hub has just moved here, in a term too low to replace their owner."""
     _is_isolated: bool = False
     _is_synced: bool = False
 
@@ -104,6 +108,7 @@ class FailoverStateMachine:
         undecided = self._undecided_slots(inputs, claimed)
         claimed = {slot: each for slot, each in claimed.items() if slot not in undecided}
         self._apply_hub_documents(inputs, undecided, now)
+        self._accept_arrivals(inputs, claimed, now)
         conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         self.ownership.restore_dormant_terms()  # any earlier, it would hide the owner's claim
@@ -176,6 +181,28 @@ class FailoverStateMachine:
             if owner.device == self.me:
                 # Owned since before this start, so any peer may have taken it meanwhile.
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
+
+    def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
+        """Own each ``strict`` replica that the hub moved here, once its live owner has let go.
+
+        A takeover that did not get the lease leaves a term here that the hub never learns of.
+        """
+        before = inputs.assigned if self._assigned is None else self._assigned
+        self._assigned = inputs.assigned
+        self._arriving = frozenset(
+            slot
+            for slot, term in inputs.assigned.items()
+            if slot in self._arriving or term > before.get(slot, 0)
+            if self.ownership.owner_device_id(slot) != self.me
+        )
+        for slot in sorted(self._arriving.intersection(inputs.movable)):
+            peer = inputs.view.peers.get(self.ownership.owner_device_id(slot))
+            if peer is None or peer.state != "alive" or slot in claimed:
+                continue
+            is_settled = now - peer.since >= conflicts.TAKEOVER_RACE_WINDOW
+            awaits_data = slot in inputs.held or slot in inputs.copy_holders
+            if inputs.movable[slot].is_strict and is_settled and not awaits_data:
+                self.ownership.take_over(slot, self.me, now)
 
     def _reassign_released(self, inputs: FailoverInput, now: float) -> None:
         """Record the hub's choice as the owner of each replica that this device gave up.

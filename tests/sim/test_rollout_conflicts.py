@@ -59,3 +59,12 @@ def test_failover_of_a_group_does_not_repeat_a_members_failed_update(world) -> N
     since = world.run_for(15).kernel.now
     device_of(world, "web").cut_power()
     assert [each.version for each in runs(world.run_for(30), "web", since)] == [1]
+
+
+def test_strict_replica_moves_to_a_device_that_remembers_a_higher_term(world) -> None:
+    assert deploy(world, {"db": ON_FIRST | {"failover": "strict"}}, {}) == ExitCode.OK
+    world.run_for(15)
+    for name in ("n2", "n3"):  # as after a takeover that did not get the lease
+        world.nodes[name].daemon.site.failover.ownership.raise_term("shop/db.1", 3)
+    moved = SERVICE | {"failover": "strict", "require": {"role": "app"}}
+    assert deploy(world, {"db": moved}, {}, "--timeout 12s") == ExitCode.OK
