@@ -22,6 +22,9 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
             cause, command = rollout_status.diagnose_blocked_devices(row)
             summary = f"{title} is blocked: {cause}"
             yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, command)
+        elif _awaits_missing_needs(row):
+            summary = f"{title} is blocked: {row.reason}"
+            yield Problem(Kind.ROLLOUT_BLOCKED, subject, "error", summary, advice)
         elif row.phase not in NORMAL_PHASES:
             kind, state = _classify(row, failed)
             summary = f"{title} {state}: {row.reason}" if row.reason else f"{title} {state}"
@@ -45,6 +48,14 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
                 f" shows why; retry with {rollout_status.retry_command(row.name, row.version)}"
             )
             yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
+
+
+def _awaits_missing_needs(row: RolloutRow) -> bool:
+    """Return whether a wave waits only for absent dependencies. Such a wait has no deadline."""
+    if row.phase != "rolling" or row.wave >= row.waves or not row.reason:
+        return False
+    pending = [e for e in row.units if e.wave <= row.wave and not (e.proved or e.bad)]
+    return bool(pending) and all(each.missing_need for each in pending)
 
 
 def _mixed_sites(row: RolloutRow) -> list[str]:

@@ -6,9 +6,11 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.health.problems import Kind
 from tests.sim import test_site_needs
+from tests.sim.combined import diagnosis
 from tests.sim.test_commands import CRASH, SERVICE, run
-from tests.sim.test_site_needs import ROLLOUT, device_of, disconnect, runs
+from tests.sim.test_site_needs import APP, PER_SITE, ROLLOUT, device_of, disconnect, runs
 from tests.sim.test_site_rollout_edits import deploy
 
 pytestmark = pytest.mark.long
@@ -68,3 +70,12 @@ def test_strict_replica_moves_to_a_device_that_remembers_a_higher_term(world) ->
         world.nodes[name].daemon.site.failover.ownership.raise_term("shop/db.1", 3)
     moved = SERVICE | {"failover": "strict", "require": {"role": "app"}}
     assert deploy(world, {"db": moved}, {}, "--timeout 12s") == ExitCode.OK
+
+
+@pytest.mark.parametrize("world", [{"north": 3, "south": 1}], indirect=True)
+def test_wave_that_waits_for_an_unschedulable_dependency_is_a_problem(world) -> None:
+    old = {"db": PER_SITE, "web": PER_SITE | {"replicas": 2, "needs": ["db"]}}
+    assert deploy(world, old, {}) == ExitCode.OK
+    rollout = ROLLOUT | {"waves": ["site=south", "100%"]}
+    deploy(world, old | {"db": PER_SITE | APP}, {"rollout": rollout}, "--timeout 15s")
+    assert Kind.ROLLOUT_BLOCKED in {each.kind for each in diagnosis.current_problems()}
