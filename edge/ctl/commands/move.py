@@ -25,6 +25,7 @@ from edge.ctl.waiting import moves, watch
 from edge.ctl.waiting.deploy import Reassignment, deploy_steps
 from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.names import Slot, deployment_of
+from edge.placement import volumes
 from edge.text_utils import join_truncated
 
 
@@ -73,6 +74,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         if tracker is None:
             _check_move(snapshot, unit, target)
             if not move_checks.has_data(snapshot, unit):
+                _check_updated(snapshot, rows, unit)
                 _move_without_data(fleet, unit[0], target, timeout)
                 terminal.print_message(f"{subject}: moved to {target}")
                 return
@@ -135,6 +137,24 @@ def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> 
     )
     if why:
         raise CommandExit(ExitCode.FAILURE, f"cannot move {unit[0]} to {target}: {why}")
+
+
+def _check_updated(fleet: PlacementSnapshot, rows: FleetStatus, unit: Sequence[Slot]) -> None:
+    """Raise if an old revision may still write to a volume that the newest one does not mount."""
+    source = fleet.device_of(unit[0])
+    name = deployment_of(unit[0])
+    mounted = volumes.all_named_volumes(fleet.ledger.deployments[name].workloads)
+    if all(each.volume in mounted for each in source.volumes or () if each.deployment == name):
+        return
+    for row in rows.replicas:
+        is_updating = 0 < row.revision < row.wanted or row.old_running or row.state == "stopping"
+        if row.slot in unit and row.node == source.name and is_updating:
+            problem = (
+                f"cannot move {row.slot}: its old revision may still use a volume on {row.node}"
+            )
+            raise CommandExit(
+                ExitCode.FAILURE, f"{problem}; try again when its update has finished"
+            )
 
 
 def _move_without_data(fleet: Fleet, slot: Slot, target: str, timeout: float | None) -> None:
