@@ -150,6 +150,8 @@ class Move(Operation[FleetRows], kw_only=True):
     name: str
     tracker: MoveTracker
     _moved_at: float | None = None
+    _unsettled_until: float = 0.0
+    """A source that returns with the data needs time to report it, or that it has diverged."""
     _diverged: set[tuple[str, str]] | None = None
     """The source's diverged volumes at the first poll. A new one has writes that did not move."""
 
@@ -163,12 +165,18 @@ class Move(Operation[FleetRows], kw_only=True):
         }
         if self._diverged is None:
             self._diverged = diverged
+        has_kept_data = self.tracker.has_source_kept_data(rows)
+        sources = (row for row in rows.nodes if row.name in self.tracker.requests)
+        if has_kept_data and not all(row.reporting for row in sources):
+            self._unsettled_until = elapsed + VOLUME_REPORT_TIMEOUT
         if not moves.is_finished:
             return Progress("running", lines=moves.lines, is_active=moves.is_active)
         if moves.problems:
             why = "; ".join(sorted(set(moves.problems.values())))
             return Progress("failed", f"cannot finish {self.name}: {why}")
-        if diverged <= self._diverged and not self.tracker.has_source_kept_data(rows):
+        if diverged <= self._diverged and not has_kept_data:
+            if elapsed < self._unsettled_until:
+                return Progress("running", overtime=DEFAULT_TIMEOUT)
             return Progress("done")
         if self._moved_at is None:
             self._moved_at = elapsed

@@ -181,3 +181,14 @@ def test_a_drain_warns_if_it_leaves_no_complete_copy(replicate, moving, ages, wa
     rows = FleetRows(replicas=[row(DB, "n2")], nodes=[node("n2", status("", copies=copies))])
     progress = Drain(tracker=drain(moving=moving), ledger=ledger).progress(rows, 0)
     assert (progress.state, len(progress.notices)) == ("done", warnings)
+
+
+def test_first_report_of_a_source_that_was_lost_with_the_data_does_not_finish_a_move():
+    move = Move(name="the move", tracker=drain(target="n2"))
+
+    def state(source, elapsed):
+        return move.progress(FleetRows(replicas=[row(DB, "n2")], nodes=[source]), elapsed).state
+
+    assert state(node("n1", status("copying"), reporting=False), 0.0) == "running"
+    assert state(node("n1"), 1.0) == "running"
+    assert state(node("n1"), 60.0) == "done"
