@@ -18,6 +18,7 @@ WORKLOAD_NAMES = ("api", "cache", "db", "queue", "web")
 VOLUME_NAMES = ("data", "files", "logs")
 ROLES = ("back", "front")
 SECRET = "token"
+MAX_EDIT_ATTEMPTS = 200
 MAX_WORKLOADS = 3
 GROUP_KEYS = ("every", "failover", "rejoin", "require", "sites")
 """The keys on which co-located workloads must agree."""
@@ -134,12 +135,14 @@ class ManifestGenerator:
         return table
 
     def _apply_one(self, table: Table, weights: dict[Callable[[Table], None], int]) -> Table:
-        while True:
+        """Return the manifest after one valid edit, or unchanged if it allows none."""
+        for _ in range(MAX_EDIT_ATTEMPTS):
             edited = deepcopy(table)
             (edit,) = self._rng.choices(list(weights), list(weights.values()))
             edit(edited)
             if self._accept(edited) and edited != table:
                 return edited
+        return table
 
     def _accept(self, table: Table) -> bool:
         """Leave out what `site_manifests` draws, so that stored seeds keep their manifests."""
