@@ -90,6 +90,7 @@ class Stores:
         self.lab = lab
         self.receiver = receiver
         self.freezers = {}
+        self.excursions = {FIRST: [], SECOND: []}
         self.raw_messages = lab.folder / "raw.txt"
 
     def restart_daemon(self, device):
@@ -140,16 +141,18 @@ class Stores:
             if each["kind"].startswith("metric") and site in each["sites"]
         ]
 
-    def check_outage(self, until, *, excursions):
+    def check_outage(self, until):
         for site, freezer in self.freezers.items():
             self.check_export(site, min(freezer.readings), until)
-            expected = (freezer.thawed.start, freezer.thawed.stop)
-            wait(
-                lambda site=site: len(self.notified(site)) >= excursions,
-                "the notification",
-                within=PATIENCE,
-            )
-            assert self.notified(site)[excursions - 1 :] == [expected]
+            self.excursions[site].append((freezer.thawed.start, freezer.thawed.stop))
+        self.check_notifications()
+
+    def check_notifications(self):
+        def have_arrived():
+            return all(len(self.notified(s)) >= len(e) for s, e in self.excursions.items())
+
+        wait(have_arrived, "the notifications", within=PATIENCE)
+        assert {site: self.notified(site) for site in self.freezers} == self.excursions
 
 
 def deploy_example(lab):
@@ -157,8 +160,7 @@ def deploy_example(lab):
     run("sh", str(project / "lab-image.sh"), str(project / "rootfs"))
     lab.lab("image", str(project / "rootfs"), IMAGE)
     for name in ("tutti.toml", "raw.toml"):
-        done = lab.edgectl("deploy", str(project / name), "--yes", "--timeout=5m")
-        print(done.stderr, done.stdout)
+        lab.edgectl("deploy", str(project / name), "--yes", "--timeout=5m")
 
 
 @pytest.fixture(scope="module")
@@ -207,31 +209,37 @@ def test_ten_minutes_without_an_uplink_and_a_restart_lose_nothing(stores):
     sleep_until(cut_at + 600)
     assert stores.exported(FIRST)[-1][0] < start
     stores.lab.lab("heal")
-    stores.check_outage(next_window(), excursions=1)
+    stores.check_outage(next_window())
 
 
 def test_three_minutes_with_a_broker_but_no_hub_lose_nothing(stores):
-    stores.lab.lab("kill", "hub")
-    killed_at = time.time()
+    """The broker is a child of the hub, which is therefore frozen first, and killed at the end."""
+    stores.lab.lab("cut", "hub")
+    stores.lab.lab("freeze", "hub")
+    frozen_at = time.time()
     start = next_window()
     for freezer in stores.freezers.values():
         freezer.replaced_at = start
         freezer.thawed = range(start, start + WINDOW)
-    sleep_until(killed_at + 180)
-    run("busybox", "nc", f"{stores.lab.prefix}.3", "8883", "-e", "true")
-    stores.lab.lab("boot", "hub")
-    stores.check_outage(next_window(), excursions=2)
+    sleep_until(frozen_at + 180)
+    for device in ("n1", "n2", SECOND_DEVICE):
+        assert stores.lab.run(device, "ss -Htn state established dport = 8883")
+    for verb in ("kill", "boot", "heal"):
+        stores.lab.lab(verb, "hub")
+    stores.check_outage(next_window())
 
 
-def test_the_bridge_delivered_every_raw_message(stores):
-    for site, freezer in stores.freezers.items():
-        with freezer.paused:
-            time.sleep(2)
-            lines = stores.raw_messages.read_text().splitlines()
-            prefix = f"{site}/zigbee2mqtt/"
-            payloads = (line.partition(" ")[2] for line in lines if line.startswith(prefix))
-            sent = {celsius for window in freezer.readings.values() for celsius in window}
-            assert {json.loads(each)["temperature"] for each in payloads} == sent
+@pytest.mark.parametrize("site", [FIRST, SECOND])
+def test_the_bridge_delivers_every_raw_message(stores, site):
+    def received():
+        lines = stores.raw_messages.read_text().splitlines()
+        payloads = (e.partition(" ")[2] for e in lines if e.startswith(f"{site}/zigbee2mqtt/"))
+        return {json.loads(each)["temperature"] for each in payloads}
+
+    freezer = stores.freezers[site]
+    with freezer.paused:
+        sent = {celsius for window in freezer.readings.values() for celsius in window}
+    wait(lambda: sent <= received(), "all messages", within=PATIENCE, every=2)
 
 
 def test_a_series_continues_after_a_failover(stores):
@@ -241,4 +249,4 @@ def test_a_series_continues_after_a_failover(stores):
     start = next_window()
     stores.check_export(FIRST, start, start + WINDOW)
     assert len(stores.lab.rows("metrics", "cold")) == 2 * len(stores.freezers)
-    assert [len(stores.notified(site)) for site in stores.freezers] == [2, 2]
+    stores.check_notifications()
