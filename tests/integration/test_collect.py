@@ -171,6 +171,6 @@ def check_export_and_forget(lab: Lab) -> None:
     assert "-18.5" in lab.edgectl("metrics").stdout
     assert lab.edgectl("metrics", "forget", *selection, code=None).returncode
     lab.edgectl("metrics", "forget", "cold", "--sensor", "", "--yes", code=2)
-    assert len(lab.rows("metrics", "forget", *selection, "--yes")) == 2
+    assert len(lab.rows("metrics", "forget", "cold/mqtt", "--sensor", "=*", "--yes")) == 2
     lab.edgectl("metrics", *selection, code=3)
     assert len(lab.rows("metrics", "cold/mqtt")) == 2

@@ -14,6 +14,7 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.options import TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
 from edge.ctl.output import series, terminal
 from edge.ctl.output.exits import not_found
+from edge.telemetry.excursions import matches_sensor
 from edge.text_utils import join_truncated
 from edge.units import DAY
 
@@ -25,7 +26,9 @@ def _parse_filter(text: str) -> str:
 
 
 FILTER_PARAM = options.ParsedParam("name", _parse_filter)
-sensor_option = click.option("--sensor", type=FILTER_PARAM, help="Only this sensor.")
+sensor_option = click.option(
+    "--sensor", type=FILTER_PARAM, help="Only this sensor; * matches any text."
+)
 metric_option = click.option("--metric", type=FILTER_PARAM, help="Only this metric.")
 target_argument = click.argument(
     "target", type=FILTER_PARAM, required=False, shell_complete=options.COMPLETE_DEPLOYMENTS
@@ -42,7 +45,7 @@ class SeriesSelection(NamedTuple):
     @property
     def filters(self) -> dict[str, str]:
         deployment = (self.target or "").partition("/")[0]
-        filters = {"deployment": deployment, "sensor": self.sensor, "metric": self.metric}
+        filters = {"deployment": deployment, "metric": self.metric}
         return {key: value for key, value in filters.items() if value}
 
     def fetch(self, hub: HubClient) -> list[SeriesRow]:
@@ -51,6 +54,7 @@ class SeriesSelection(NamedTuple):
             row
             for row in hub.list_series(self.filters)
             if self.target in {None, row.deployment, row.source, re.split("[.~@]", row.source)[0]}
+            and matches_sensor(self.sensor or "*", row.sensor)
         ]
         if any(self) and not rows:
             advice = "`edgectl metrics` lists those that have reached the hub"
@@ -99,8 +103,9 @@ def export(
 ) -> None:
     """Print the stored history as CSV, one series after another.
 
-    Each line is one aggregation window, with its start in UTC. A name that a spreadsheet would run
-    as a formula gets an apostrophe. With -o json, each window is a line of JSON.
+    Each line is one aggregation window, with its start in UTC and its length in seconds. A name
+    that a spreadsheet would run as a formula gets an apostrophe. With -o json, each window is a
+    line of JSON.
     """
     start = max(0, math.ceil(since or 0))
     end = math.ceil(time.time() + DAY if until is None else until)  # this clock may be behind
@@ -138,6 +143,7 @@ def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:
         refusal = f"cannot delete {subject} without confirmation; add --yes"
         terminal.require_confirmation(f"Delete {subject}?", refusal, is_yes=yes)
         removed: list[SeriesRow] = []
-        for source in sources:
-            removed += fleet.hub.delete_series(wanted.filters | {"source": source})
+        for source, sensor in dict.fromkeys((row.source, row.sensor) for row in rows):
+            filters = wanted.filters | {"source": source, "sensor": sensor}
+            removed += fleet.hub.delete_series(filters)
     opts.print_result(removed, f"deleted {len(removed)} series")

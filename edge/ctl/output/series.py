@@ -10,7 +10,7 @@ from edge.ctl.output import tables
 from edge.text_utils import replace_unprintable
 from edge.units import format_number
 
-CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate")
+CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate", "seconds")
 _FORMULA_START = re.compile(r'(^|;)(?=[\s"]*[-+=@])')
 """Where a spreadsheet would begin a formula. In many locales, a semicolon starts a new cell."""
 
@@ -46,7 +46,7 @@ def _format_state(row: SeriesRow, now: float) -> str:
 def point_record(row: SeriesRow, point: PointRow) -> dict[str, str | float]:
     """Return the exported fields of a point, with its time in UTC."""
     at = f"{tables.format_time(point.at).replace(' ', 'T')}Z"
-    values = (point.low, point.last, point.high, point.is_approximate)
+    values = (point.low, point.last, point.high, point.is_approximate, point.seconds)
     return dict(zip(CSV_COLUMNS, (at, row.source, row.sensor, row.metric, *values), strict=True))
 
 
