@@ -193,16 +193,24 @@ def rollback_target(
     """Return the replica at the revision to roll back to, or None if there is none.
 
     The candidates are the old side of a blue-green rollout, the deployment's signed rollback
-    target, and the replica's previous revision.
+    target, and the replica's previous revision. One that has failed here is the last resort, and
+    only if it has no rollback target itself: it was then being retried until the update.
     """
     signed = rules.deployment_for_replica(place)
     if signed is None or not signed.fallback:
         return None
+    last_resort = None
     for version in (bake.blue_revision(place), signed.fallback, bake.before.get(place.slot, 0)):
+        if not 0 < version < place.version:
+            continue
         candidate = Candidate(replace(place, version=version), "rollback", is_admitted=True)
-        if 0 < version < place.version and find_obstacle(candidate, None, rules) is None:
+        obstacle = find_obstacle(candidate, None, rules)
+        if obstacle is None:
             return candidate.place
-    return None
+        older = rules.deployment_for_replica(candidate.place)
+        if obstacle.code == "failed" and older and not older.fallback:
+            last_resort = last_resort or candidate.place
+    return last_resort
 
 
 def _replace_failed(

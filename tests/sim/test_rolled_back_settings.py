@@ -226,3 +226,17 @@ def test_deploy_fails_if_a_drained_device_keeps_a_crashing_replica(world) -> Non
     assert deploy(world, {"db": db | {"env": {"SIM_FAULT": "@{fault}"}}}, values=values)
     assert run(world, "node drain n2") == ExitCode.OK
     assert deploy(world, {"db": db}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize("fault", ["unhealthy", "crash"])
+def test_failed_update_rolls_back_to_a_first_revision_that_failed_too(world, fault) -> None:
+    first = {"api": SERVICE, "db": SERVICE | {"env": {"SIM_FAULT": fault, "BUILD": "1"}}}
+    assert deploy(world, first, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    deploy(world.run_for(15), first | {"db": SERVICE | CRASH}, rollout=ROLLOUT)
+    settled_at = world.run_for(15).kernel.now
+    runs = [each for each in world.run_for(60).container_runs if each.slot == "shop/db.1"]
+    assert any(each.version == 2 for each in runs)
+    assert {e.version for e in runs if e.is_running or e.began_at > settled_at} == {1}
+    assert deploy(world, first | {"db": SERVICE}, rollout=ROLLOUT) == ExitCode.OK
+    runs = world.run_for(15).container_runs
+    assert [e.version for e in runs if e.is_running and e.slot == "shop/db.1"] == [3]

@@ -67,3 +67,9 @@ def test_a_failed_update_does_not_keep_a_revision_whose_label_was_removed():
     rules = replace(given.limits, revisions={**given.limits.revisions, ("web", 2): old})
     assignment = a.assignment(a.Device("n1"), replicas=(PLACE,))
     assert desired_state({SLOT: a.place(SLOT, 2)}, assignment, rules).places == {SLOT: PLACE}
+
+
+def test_failed_first_revision_is_the_last_choice_for_a_rollback():
+    state = BakeState(bad=failed(SLOT, 3) | failed(SLOT, 2), before={SLOT: 1})
+    assert running_revision(state, v3=2, v2=0, v1=0) == 1
+    assert running_revision(state, v3=2, v2=0) == 2

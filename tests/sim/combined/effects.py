@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.sim.device.runtime import ContainerRun
-from tests.sim.combined.facts import Facts
+from tests.sim.combined.facts import Facts, is_bad
 
 REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
@@ -33,7 +33,18 @@ def check_deployed(facts: Facts, revision: Deployment, began_at: float) -> Itera
             allowed = {name for name, each in facts.devices.items() if each.site in sites}
         if facts.fallback(revision) and allowed & disturbed:
             continue  # a staged rollout does not wait for offline devices
+        if not workload.run and _fails_with_both_revisions(facts, revision, runs):
+            continue  # `deploy` only warns (docs/guides/rollouts.md)
         yield f"{slot} has not been healthy in revision {revision.version}"
+
+
+def _fails_with_both_revisions(
+    facts: Facts, revision: Deployment, runs: list[ContainerRun]
+) -> bool:
+    """Return whether one device has run a faulty program in a revision and its rollback target."""
+    bad = [each for each in runs if is_bad(facts.workload(each))]
+    devices = {each.node for each in bad if each.version == revision.fallback}
+    return any(each.version == revision.version and each.node in devices for each in bad)
 
 
 def check_removed(facts: Facts, name: str, kept: set[str], began_at: float) -> Iterator[str]:
