@@ -55,15 +55,21 @@ class SensorMonitor:
     async def _evaluate(self, writer: StateWriter, rows: FleetRows) -> FleetRows:
         service = writer.series
         database = service.database
-        lookup = RuleLookup(writer.state)
+        lookup = RuleLookup(writer.state, service.revisions)
+        if not database.path.exists() and not any(_replicas_with_rules(rows, lookup)):
+            return rows
+        await service.load()
         replicas = dict(_replicas_with_rules(rows, lookup))
         nodes = {key.source: each.node for key, each in database.series.items()}
         nodes |= {source: row.node for source, row in replicas.items() if row.node}
-        workloads = lookup.by_source(dict.fromkeys(replicas, "") | nodes)
-        if not workloads and not database.series:
-            return rows
+        nodes = dict.fromkeys(replicas, "") | nodes
+        for source in service.revisions.keys() - nodes.keys():
+            del service.revisions[source]
+        rules = lookup.observe(nodes, rows.now)
+        await service.save()
+        workloads = {source: last for source, each in rules.items() if (last := each[-1][1])}
         review = ExcursionReview(
-            workloads=workloads,
+            rules=rules,
             running=replicas.keys(),
             uploads=dict(service.uploads),
             receiving_since=max(writer.state.subscribed_since, self._failed_at),
@@ -105,9 +111,10 @@ def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[
     """Yield replicas with their sources. In a handover, the new owner comes last."""
     for row in sorted(rows.current_replicas, key=lambda each: (bool(each.wanted), each.term)):
         workload = lookup.workload(row.deployment, row.workload, row.revision)
-        if workload and workload.alerts and not lookup.is_stopped(row.deployment, row.workload):
+        if workload and not lookup.is_stopped(row.deployment, row.workload):
             source = sources.replica_source(row.slot, workload, row.node)
-            if row.node or source == row.slot:
+            is_watched = workload.alerts or source in lookup.history
+            if is_watched and (row.node or source == row.slot):
                 yield source, replace(row, site=row.site or names.site_and_number(source)[0])
 
 

@@ -1,6 +1,6 @@
 """Finds the alert rules of sources, and adds limits and alert states to the rows of series."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -8,15 +8,31 @@ from msgspec.structs import replace
 from edge.api.series import SeriesLimit, SeriesRow
 from edge.model import Workload
 from edge.telemetry import sources
-from edge.telemetry.excursions import Excursion, matching_limits, matching_rules
-from edge.telemetry.series import SeriesKey
+from edge.telemetry.excursions import Excursion, MetricLimit, matching_limits, matching_rules
+from edge.telemetry.series import READING_AGE_MAX, SeriesKey
 from hub.store.state import HubState
+
+RevisionHistory = dict[str, list[tuple[float, int]]]
+"""Source → when the hub saw its rules change, and a revision with those rules; oldest first."""
+RulePeriods = Sequence[tuple[float, Workload | None]]
+LimitPeriods = Sequence[tuple[float, MetricLimit | None]]
+
+
+def limit_periods(periods: RulePeriods, key: SeriesKey) -> dict[str, LimitPeriods]:
+    """Return the history of each limit that a series has or had, by name."""
+    limits = [
+        (since, {each.name: each for each in matching_limits(workload, key)} if workload else {})
+        for since, workload in periods
+    ]
+    names = dict.fromkeys(name for _, by_name in limits for name in by_name)
+    return {name: [(since, by_name.get(name)) for since, by_name in limits] for name in names}
 
 
 class RuleLookup:
-    """A source has the rules of the revision that its device runs, also in a rollout."""
+    """A source has the rules of the last revision that was healthy on its device."""
 
-    def __init__(self, state: HubState) -> None:
+    def __init__(self, state: HubState, history: RevisionHistory) -> None:
+        self.history = history
         self._state = state
         self._targets = state.targets.deployments
 
@@ -32,20 +48,38 @@ class RuleLookup:
         wanted = self._targets[deployment].workloads_by_name.get(name)
         return wanted is not None and not (wanted.replicas or wanted.every or wanted.scale)
 
-    def by_source(self, nodes: Mapping[str, str]) -> dict[str, Workload]:
-        """Return the workloads of the sources that have rules, given each source's device."""
-        workloads = {}
+    def observe(self, nodes: Mapping[str, str], now: float) -> dict[str, RulePeriods]:
+        """Update the history from each source's device; return the sources that ever had rules."""
+        rules: dict[str, RulePeriods] = {}
         for source, node in nodes.items():
             owner = sources.split_source(source)
-            latest = self._state.reports.get(self._state.ledger.names.get(node, ""))
-            statuses = latest.report.replicas if latest else ()
-            versions = (
-                each.version for each in statuses if (each.deployment, each.workload) == owner
-            )
-            workload = self.workload(*owner, max(versions, default=0))
-            if workload and workload.alerts:
-                workloads[source] = workload
-        return workloads
+            if owner[0] not in self._targets:
+                continue
+            history = self.history.setdefault(source, [(0.0, 0)])
+            since, known = history[-1]
+            version = self._current_revision(owner, node, known)
+            if known and self._rules(owner, known) != self._rules(owner, version):
+                history.append((now, version))
+            else:
+                history[-1] = (min(since, now), version)  # the clock may be set back
+            while history[1:] and history[1][0] < now - READING_AGE_MAX:
+                del history[0]
+            periods = [(at, self.workload(*owner, number)) for at, number in history]
+            if any(workload and workload.alerts for _, workload in periods):
+                rules[source] = periods
+        return rules
+
+    def _current_revision(self, owner: tuple[str, str], node: str, known: int) -> int:
+        latest = self._state.reports.get(self._state.ledger.names.get(node, ""))
+        statuses = latest.report.replicas if latest else ()
+        own = [each for each in statuses if (each.deployment, each.workload) == owner]
+        if known and self._rules(owner, known):
+            own = [each for each in own if each.healthy or each.job or each.version <= known]
+        return max((each.version for each in own), default=known)
+
+    def _rules(self, owner: tuple[str, str], version: int) -> object:
+        workload = self.workload(*owner, version)
+        return (workload.alerts, workload.stale_after) if workload and workload.alerts else None
 
 
 class SeriesAlerts(Struct, frozen=True):

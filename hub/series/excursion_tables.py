@@ -6,15 +6,14 @@ from sqlite3 import Connection
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import decoding
 from edge.health.rows import SeriesExcursion
-from edge.model import Workload
-from edge.telemetry import sources
-from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, MetricLimit, matching_limits
+from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker
 from edge.telemetry.series import READING_AGE_MAX, SeriesBatch, SeriesKey
 from hub.series import tables
-from hub.series.alert_rules import RuleLookup
+from hub.series.alert_rules import LimitPeriods, RulePeriods, limit_periods
 from hub.series.excursion_watch import DeviceUpload, SeriesWatch, StoredExcursion
 from hub.series.records import SeriesChange, StoredSeries
 
@@ -47,34 +46,34 @@ SELECT series, excursion, notified_until, has_alert FROM excursions WHERE rowid 
 class ExcursionRecorder(Struct):
     """The commit hook."""
 
-    workloads: Mapping[str, Workload] = {}
+    rules: Mapping[str, RulePeriods] = {}
     """The sources that have alert rules."""
     backlogs: dict[SeriesKey, set[str]] = {}
     """Series → the devices that sent its points as part of a backlog."""
     now: float = 0.0
 
     def prepare(
-        self, lookup: RuleLookup, batches: Iterable[tuple[str, SeriesBatch]], now: float
+        self,
+        rules: Mapping[str, RulePeriods],
+        batches: Iterable[tuple[str, SeriesBatch]],
+        now: float,
     ) -> None:
         """Collect on the event loop what `record` needs for these devices' batches."""
         self.now = now
         self.backlogs = {}
-        nodes = {}
+        self.rules = rules
         for node, batch in batches:
             for series in batch.series:
-                nodes[series.of] = node
                 if batch.backlog:
                     self.backlogs.setdefault(series.key, set()).add(node)
-        valid = {source: node for source, node in nodes.items() if sources.is_source(source)}
-        self.workloads = lookup.by_source(valid)
 
     def record(self, connection: Connection, changes: Sequence[SeriesChange]) -> None:
-        watched = {e.series.id: e for e in changes if e.series.key.source in self.workloads}
+        watched = {e.series.id: e for e in changes if e.series.key.source in self.rules}
         query = "SELECT * FROM excursion_watches WHERE series IN (SELECT value FROM json_each(?))"
         states = dict(connection.execute(query, [str(list(watched))]))
         for number, change in watched.items():
             key = change.series.key
-            if limits := list(matching_limits(self.workloads[key.source], key)):
+            if limits := limit_periods(self.rules[key.source], key):
                 state = states.get(number, b"{}")
                 watch = _decode_watch(state)
                 watch.open_gaps(change, self.backlogs.get(key, ()), self.now)
@@ -85,7 +84,7 @@ class ExcursionRecorder(Struct):
 class ExcursionReview(Struct, kw_only=True):
     """The periodic work that needs no new points: holds, replays, and rules that have ended."""
 
-    workloads: Mapping[str, Workload]
+    rules: Mapping[str, RulePeriods]
     running: Collection[str]
     """The sources that have a replica."""
     uploads: Mapping[str, DeviceUpload]
@@ -124,40 +123,41 @@ class ExcursionReview(Struct, kw_only=True):
         return rows
 
     def _review(self, connection: Connection, series: StoredSeries, watch: SeriesWatch) -> None:
-        workload = self.workloads.get(series.key.source)
-        limits = {e.name: e for e in matching_limits(workload, series.key)} if workload else {}
+        limits = limit_periods(self.rules.get(series.key.source, ()), series.key)
         watch.close_gaps(self.uploads, self.now, self.receiving_since)
         if watch.changed and not watch.is_waiting and self._replayed < REPLAY_POINTS_MAX:
-            for limit in limits.values():
-                self._replay(connection, series, watch, limit)
+            for name, periods in limits.items():
+                self._replay(connection, series, watch, name, periods)
             watch.changed = None
         for name, tracker in tuple(watch.trackers.items()):
-            if name in limits:
-                tracker.set_limit(limits[name])
-            else:
+            if name not in limits or not (limits[name][-1][1] or watch.changed):
                 del watch.trackers[name]
-                cancel = "DELETE FROM excursions WHERE series = ? AND name = ? AND ended_at = 0"
-                connection.execute(cancel, (series.id, name))
+                _close_removed_limit(connection, series.id, tracker)
         upload = self.uploads.get(series.node, DeviceUpload())
         if series.key.source in self.running:
-            watch.advance(series, upload)
+            watch.advance(series, upload, limits)
         else:
             watch.interrupt(series, upload)
 
     def _replay(
-        self, connection: Connection, series: StoredSeries, watch: SeriesWatch, limit: MetricLimit
+        self,
+        connection: Connection,
+        series: StoredSeries,
+        watch: SeriesWatch,
+        name: str,
+        periods: LimitPeriods,
     ) -> None:
         delete = "DELETE FROM excursions WHERE series = ? AND name = ? RETURNING *"
         stored = [
             StoredExcursion(excursion, until, bool(has_alert))
-            for *_, encoded, until, has_alert in connection.execute(delete, (series.id, limit.name))
+            for *_, encoded, until, has_alert in connection.execute(delete, (series.id, name))
             if (excursion := decoding.try_decode(encoded, Excursion))
         ]
         stored.sort(key=lambda each: each.excursion.began_at)
-        since = watch.replay_start(limit, series.newest.seconds, stored)
+        since = watch.replay_start(periods, series.newest.seconds, stored)
         points = tables.read_points(connection, series.id, since, series.newest.at + 1)
         self._replayed += len(points)
-        _save_excursions(connection, series.id, watch.replay(limit, points, stored))
+        _save_excursions(connection, series.id, watch.replay(periods, points, stored))
 
 
 def oldest_unreported_time(connection: Connection) -> float:
@@ -177,6 +177,18 @@ def mark_notified(connection: Connection, rows: Iterable[SeriesExcursion]) -> No
             for e in rows
         ],
     )
+
+
+def _close_removed_limit(connection: Connection, series: int, tracker: ExcursionTracker) -> None:
+    """Cancel the active excursion, but keep it as finished if it is yet to be notified."""
+    cancel = "DELETE FROM excursions WHERE series = ? AND name = ? AND ended_at = 0 RETURNING *"
+    rows = connection.execute(cancel, (series, tracker.limit.name)).fetchall()
+    active = tracker.active
+    if not active or not tracker.newest or any(notified for *_, notified, _ in rows):
+        return
+    if active.last_at > active.began_at:  # a single window may be the tail of a cancelled one
+        ended = replace(active, ended_at=active.last_at + tracker.newest.seconds)
+        _save_excursions(connection, series, [StoredExcursion(ended)])
 
 
 def _decode_watch(state: bytes) -> SeriesWatch:

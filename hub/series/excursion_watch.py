@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker, MetricLimit
 from edge.telemetry.series import SeriesPoint, hold_time
 from edge.units import HOUR, MINUTE
+from hub.series.alert_rules import LimitPeriods
 from hub.series.records import SeriesChange, StoredSeries
 
 BACKLOG_TIMEOUT = HOUR
@@ -98,10 +99,12 @@ class SeriesWatch(Struct, omit_defaults=True):
             elif now - seen_at >= gap.timeout:
                 gap.timeout = 0.0
 
-    def add_points(self, change: SeriesChange, limits: Sequence[MetricLimit], now: float) -> None:
+    def add_points(
+        self, change: SeriesChange, limits: Mapping[str, LimitPeriods], now: float
+    ) -> None:
         points = change.points
         extremes = (min(each.low for each in points), max(each.high for each in points))
-        for limit in limits:
+        for limit in (each for periods in limits.values() for _, each in periods if each):
             if any(map(limit.is_crossed_by, extremes)):
                 self.trackers.setdefault(limit.name, ExcursionTracker(limit))
         if not self.trackers and not self.changed:
@@ -112,16 +115,19 @@ class SeriesWatch(Struct, omit_defaults=True):
         points = [each for each in points if each.at > newest_at]
         if self.is_waiting:  # an old point would start an alert for what may be long over
             points = [e for e in points if now - e.at <= 2 * e.seconds + change.series.send_every]
-        for limit in limits:
-            if tracker := self.trackers.get(limit.name):
-                tracker.set_limit(limit)
-                self._feed(tracker, points)
+        for name, periods in limits.items():
+            if tracker := self.trackers.get(name):
+                self._feed(tracker, periods, points)
 
-    def advance(self, series: StoredSeries, upload: DeviceUpload) -> None:
+    def advance(
+        self, series: StoredSeries, upload: DeviceUpload, limits: Mapping[str, LimitPeriods]
+    ) -> None:
         """Hold the last value for as long as its device vouches that no other has followed."""
-        for tracker in self.trackers.values():
+        until = upload.complete_until
+        for name, tracker in self.trackers.items():
             if tracker.newest == series.newest:
-                until = upload.complete_until
+                if until > series.newest.at + series.newest.seconds:
+                    self._select_limit(tracker, limits[name], until, until)
                 tracker.advance(until, may_hold=self._may_hold(tracker, until))
 
     def interrupt(self, series: StoredSeries, upload: DeviceUpload) -> None:
@@ -134,14 +140,19 @@ class SeriesWatch(Struct, omit_defaults=True):
                 tracker.pending = None
 
     def replay(
-        self, limit: MetricLimit, points: Iterable[SeriesPoint], stored: Sequence[StoredExcursion]
+        self,
+        periods: LimitPeriods,
+        points: Iterable[SeriesPoint],
+        stored: Sequence[StoredExcursion],
     ) -> list[StoredExcursion]:
         """Return what replaces ``stored``, given all points from `replay_start` on.
 
         Excursions away from the changed range stay as they are: they had the rules of their time.
         """
+        limit = _slowest_limit(periods)
         tracker = self.trackers[limit.name] = ExcursionTracker(limit)
-        self._feed(tracker, points, {e.excursion.began_at for e in stored if e.notified_until})
+        notified = {each.excursion.began_at for each in stored if each.notified_until}
+        self._feed(tracker, periods, points, notified)
         changed_since, until = self.changed or (0.0, 0.0)
         since = changed_since
         until += _reach(limit, tracker.newest.seconds if tracker.newest else 0)
@@ -160,11 +171,11 @@ class SeriesWatch(Struct, omit_defaults=True):
         return result
 
     def replay_start(
-        self, limit: MetricLimit, window: int, stored: Iterable[StoredExcursion]
+        self, periods: LimitPeriods, window: int, stored: Iterable[StoredExcursion]
     ) -> float:
         """Return a time before any excursion that the changed range can affect."""
         changed_since = self.changed[0] if self.changed else 0.0
-        since = changed_since - _reach(limit, window) - REPEAT_INTERVAL
+        since = changed_since - _reach(_slowest_limit(periods), window) - REPEAT_INTERVAL
         earlier = (e.excursion for e in stored if e.excursion.overlaps(since, since))
         return min((min(e.began_at, since) for e in earlier), default=since) - max(window, HOUR)
 
@@ -177,13 +188,29 @@ class SeriesWatch(Struct, omit_defaults=True):
     def _feed(
         self,
         tracker: ExcursionTracker,
+        periods: LimitPeriods,
         points: Iterable[SeriesPoint],
         notified: Collection[float] = (),
     ) -> None:
         for point in points:
-            tracker.add(point, may_hold=self._may_hold(tracker, point.at))
+            if self._select_limit(tracker, periods, point.at, point.at + point.seconds):
+                tracker.add(point, may_hold=self._may_hold(tracker, point.at))
             if tracker.pending and tracker.pending.began_at in notified:  # `for` may be longer now
                 tracker.confirm()
+
+    def _select_limit(
+        self, tracker: ExcursionTracker, periods: LimitPeriods, start: float, end: float
+    ) -> bool:
+        """Switch to the limit that applied at the end of a window; return False if none did."""
+        since, limit = next((each for each in reversed(periods) if each[0] < end), periods[0])
+        if limit != tracker.limit:
+            until = min(since, start)
+            tracker.advance(until, may_hold=self._may_hold(tracker, until))
+        if limit:
+            tracker.set_limit(limit)
+        else:
+            tracker.pending = None
+        return limit is not None
 
     def _may_hold(self, tracker: ExcursionTracker, until: float) -> bool:
         if tracker.newest is None or not self.gaps:
@@ -194,6 +221,10 @@ class SeriesWatch(Struct, omit_defaults=True):
     def _mark_changed(self, since: float, until: float) -> None:
         before = self.changed or (since, until)
         self.changed = (min(since, before[0]), max(until, before[1]))
+
+
+def _slowest_limit(periods: LimitPeriods) -> MetricLimit:
+    return max((limit for _, limit in periods if limit), key=lambda each: _reach(each, 0))
 
 
 def _reach(limit: MetricLimit, window: int) -> float:

@@ -30,7 +30,7 @@ from edge.units import DAY, HOUR, MINUTE
 from hub.fleet.rate_limits import RateLimiter
 from hub.series import excursion_tables, tables
 from hub.series.admission import BatchValidator, RecentSites
-from hub.series.alert_rules import RuleLookup, SeriesAlerts
+from hub.series.alert_rules import RevisionHistory, RuleLookup, SeriesAlerts
 from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
 from hub.series.clock import ClockGuard
 from hub.series.database import MetricsDatabase
@@ -72,6 +72,7 @@ class SeriesService:
         self.export_problems: dict[Kind, Problem] = {}
         self.uploads: dict[str, DeviceUpload] = {}
         """By device name."""
+        self.revisions: RevisionHistory = {}
         self._excursions = excursion_tables.ExcursionRecorder()
         self.database.schemas.append(excursion_tables.SCHEMA)
         self.database.hooks.append(self._excursions.record)
@@ -162,7 +163,7 @@ class SeriesService:
         self.uptime = partial(time.clock_gettime, time.CLOCK_BOOTTIME)  # noqa: TID251 - a shell
         self._started_at = self.uptime()
         with suppress(StoreError):
-            await self._load()
+            await self.load()
 
     def close(self) -> None:
         self._thread.shutdown()
@@ -197,7 +198,7 @@ class SeriesService:
         if not self._queue.size:
             self._has_batches.clear()
             self._has_backlog.clear()
-        await self._load()
+        await self.load()
         now = self._observe_clock()
         reached = self.clock_guard.reached
         is_starting = self.uptime() - self._started_at < STARTUP_GRACE
@@ -209,9 +210,11 @@ class SeriesService:
             oldest=max(min(now, reached) - self.retention - READING_AGE_MAX, 0),
             is_unsettled=is_starting or now < reached - DAY,
         )
-        self._excursions.prepare(RuleLookup(validator.state), batches, now)
         verdicts = [validator.check(node, batch) for node, batch in batches]
         accepted = [each for verdict in verdicts for each in verdict.accepted]
+        nodes = {each.key.source: each.node for each in accepted}
+        rules = RuleLookup(validator.state, self.revisions).observe(nodes, now)
+        self._excursions.prepare(rules, batches, now)
         result = await self._run_in_thread(partial(self.database.store, accepted, now))
         for excess in result.dropped:
             self.incidents.drop(excess.node, "too-many-series", len(excess.points), now)
@@ -229,7 +232,7 @@ class SeriesService:
 
     async def maintain(self) -> None:
         """Apply the retention and the size limit, and save what a restart needs."""
-        await self._load()
+        await self.load()
         now = self._observe_clock()
         expiry_time = min(now, self.clock_guard.reached)
         needed_since = await self.run_in_database(excursion_tables.oldest_unreported_time)
@@ -240,7 +243,12 @@ class SeriesService:
             evicted, has_more = await self._run_in_thread(trim)
             self.incidents.drop("", "size-limit", evicted, now)
         self._sites.refresh(self._get_state(), expiry_time)
+        await self.save()
+
+    async def save(self) -> None:
+        """Store what a restart needs, if it has changed since `load`; raise `StoreError`."""
         values = {
+            "revisions": msgspec.json.encode(self.revisions),
             "sites": msgspec.json.encode(self._sites),
             "reached": msgspec.json.encode(self.clock_guard.reached // HOUR * HOUR),
         }
@@ -248,11 +256,12 @@ class SeriesService:
             await self.run_in_database(partial(tables.write_intake_state, values=values))
             self._saved = values
 
-    async def _load(self) -> None:
+    async def load(self) -> None:
         if self._saved is not None:
             return
         saved = self._saved = await self.run_in_database(tables.read_intake_state)
         self._sites = decoding.try_decode(saved.get("sites", b""), RecentSites) or self._sites
+        self.revisions |= decoding.try_decode(saved.get("revisions", b""), RevisionHistory) or {}
         if reached := decoding.try_decode(saved.get("reached", b""), float):
             self.clock_guard.reached = reached
 

@@ -80,9 +80,9 @@ class ColdRoom:
         if is_running:
             await self.report()
 
-    async def report(self, **changes) -> None:
+    async def report(self, *, healthy=True, **changes) -> None:
         self.reports += 1
-        replicas = (builders.status(SOURCE, self.version),) if self.version else ()
+        replicas = (builders.status(SOURCE, self.version, healthy=healthy),) if self.version else ()
         offline_hub.report(
             self.writer, N1, self.reports, replicas=replicas, schemas=("12",), **changes
         )
@@ -277,8 +277,38 @@ async def test_an_edited_rule_applies_when_the_device_runs_it_and_replays_nothin
     await room.live(curve(1, 40, range(30, 35)))
     await room.report()
     await room.send({0: WARM})  # backdated
+    await room.live(curve(40, 45, range(43, 45)))
+    assert room.periods() == [(at(43), 0)]
+
+
+@pytest.mark.parametrize("rule", [{"above": 11.0}, {}])
+@pytest.mark.parametrize("backlog", [False, True])
+@pytest.mark.parametrize("end", [20, 30])
+async def test_a_backlog_has_the_rules_of_its_time_also_after_a_restart(room, rule, backlog, end):
+    await room.deploy(above=-15.0, duration=120.0)
+    await room.live(curve(0, 2))
+    await room.deploy(is_running=False, **rule)
+    await room.wait(30)
+    await room.report()
+    await room.wait(40)
+    await room.restart()
+    await room.send(curve(2, 40, range(10, end), range(30, 40)), backlog=backlog)
     await room.live(curve(40, 45))
-    assert room.periods() == [(at(0), at(1))]
+    assert room.periods() == [(at(10), at(end))]
+    assert "-15" in room.notified()[0].text
+
+
+@pytest.mark.parametrize("rule", [{"above": 11.0}, {"below": -30.0}, {}])
+async def test_a_revision_that_is_never_healthy_ends_no_alert(room, rule):
+    await room.live({0: WARM, 1: WARM})
+    await room.deploy(is_running=False, **rule)
+    await room.report(healthy=False)
+    await room.live({2: WARM, 3: WARM})
+    await room.restart()
+    await room.live(curve(4, 10, range(10)))
+    await room.deploy(above=-15.0)
+    await room.live(curve(10, 15))
+    assert room.periods() == [(at(0), 0), (at(0), at(10))]
 
 
 async def test_an_edited_rule_keeps_its_alert(room):

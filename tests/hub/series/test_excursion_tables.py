@@ -37,6 +37,7 @@ def histories(draw) -> list[SeriesPoint]:
 def test_any_order_gives_the_excursions_of_the_sorted_points(points, duration, is_backlog, data):
     rule = AlertRule(metric="temp_c", above=1.0, below=-1.0, duration=duration)
     workloads = {KEY.source: builders.workload(alerts={"range": rule})}
+    rules = {KEY.source: [(0.0, workloads[KEY.source])]}
     now = points[-1].at + 60
     expected = set()
     for limit in matching_limits(workloads[KEY.source], KEY):
@@ -48,7 +49,7 @@ def test_any_order_gives_the_excursions_of_the_sorted_points(points, duration, i
 
     def review(upload: DeviceUpload):
         return ExcursionReview(
-            workloads=workloads,
+            rules=rules,
             running=workloads,
             uploads={"n1": upload},
             receiving_since=0,
@@ -67,7 +68,7 @@ def test_any_order_gives_the_excursions_of_the_sorted_points(points, duration, i
                 series = StoredSeries(1, KEY, "n1", "n1", "home", 60, newest)
                 backlogs = {KEY: {"n1"}} if is_backlog and index >= live else {}
                 change = SeriesChange(series, [point], previous)
-                ExcursionRecorder(workloads, backlogs, now).record(connection, [change])
+                ExcursionRecorder(rules, backlogs, now).record(connection, [change])
                 rows = review(DeviceUpload(now))
                 final = {e.excursion for e in rows if e.excursion.ended_at and not e.is_incomplete}
                 assert not backlogs or final <= expected
