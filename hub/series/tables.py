@@ -34,15 +34,25 @@ WHERE excluded.seconds > seconds OR excluded.low < low OR excluded.last != last
     OR excluded.high > high OR excluded.approximate < approximate
 RETURNING at, seconds, low, last, high, approximate
 """
-# CROSS JOIN makes the buckets the outer loop: one seek for each, and rows in the order of time.
-_SELECTED_POINTS = """
+_BUCKETS = """
 WITH RECURSIVE buckets(number) AS (
     SELECT max(:since / :bucket, (SELECT min(bucket) FROM points))
     UNION ALL SELECT number + 1 FROM buckets
     WHERE number < min(:until / :bucket, (SELECT max(bucket) FROM points))
-), selected AS (
+),
+"""
+# CROSS JOIN makes the buckets the outer loop: one seek for each, and rows in the order of time.
+_SELECTED_POINTS = """
+selected AS (
     SELECT at, seconds, low, last, high, approximate FROM buckets CROSS JOIN points
     WHERE bucket = number AND series = :series AND at >= :since AND at < :until
+)
+"""
+# Merging each bucket follows the primary key, and leaves a tenth of the rows to sort into steps.
+_SELECTED_BUCKETS = """
+selected(at, seconds, low, high, approximate) AS (
+    SELECT max(at), max(seconds), min(low), max(high), max(approximate) FROM points
+    WHERE bucket IN buckets AND series = :series AND at >= :since AND at < :until GROUP BY bucket
 )
 """
 _EACH_POINT = "SELECT * FROM selected LIMIT :limit"
@@ -68,7 +78,8 @@ def read_points(  # noqa: PLR0913 - the last two are optional
     """Return the points that start in [since, until), oldest first, merged to one per ``step``."""
     span = {"since": int(since), "until": -int(-until // 1), "step": int(step)}
     values = {"series": series, "bucket": BUCKET_SECONDS, "limit": limit, **span}
-    query = _SELECTED_POINTS + (_EACH_STEP if step else _EACH_POINT)
+    selected = _SELECTED_BUCKETS if step and step % BUCKET_SECONDS == 0 else _SELECTED_POINTS
+    query = _BUCKETS + selected + (_EACH_STEP if step else _EACH_POINT)
     return [_to_point(row) for row in connection.execute(query, values)]
 
 
