@@ -86,7 +86,7 @@ class LocalAlerts:
                 series.close_windows(until)
                 if series.is_send_due:
                     series.is_send_due = False
-                    self._pipeline.sender.send_now()
+                    self._pipeline.sender.send_now(key)
             elif not has_new_rules:
                 continue
             series.apply_rules(workloads.get(key.source), key)
@@ -135,7 +135,7 @@ class LocalAlerts:
         return series
 
     def _report_changes(self, key: SeriesKey, series: _WatchedSeries) -> None:
-        """Emit one event for each excursion, and send early at most twice in a window."""
+        """Emit and send each new excursion. Its changes are sent at most twice in a window."""
         before = series.latest
         series.latest = series.find_latest()
         for name, new in series.latest.items():
@@ -144,10 +144,9 @@ class LocalAlerts:
                 limit = new.limit
                 text = f"{format_series(key)} is {limit.side} {limit.value:g} (rule {limit.rule})"
                 self.emit_event("metric-limit", key.source, text)
-            elif bool(old.ended_at) == bool(new.ended_at):
+            elif series.is_send_due or bool(old.ended_at) == bool(new.ended_at):
                 continue
-            if not series.is_send_due:
-                self._pipeline.sender.send_now()
+            self._pipeline.sender.send_now(key)
             series.is_send_due = True
 
     def _reset_after_clock_step(self) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from edge.telemetry.series import SENSOR_NAME_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, is_sensor_name
-from edge.units import DAY, HOUR
+from edge.units import DAY, HOUR, MINUTE
 from node.readings import schedule
 from node.readings.schedule import SeriesBudget, SeriesUsage
 from node.readings.store import BUFFER_WINDOWS_MAX, ReadingStore
@@ -17,6 +17,10 @@ ONE_SECOND_WINDOWS_MAX = 50_000
 After this many, flash wear matters more: an extreme may then appear one window late.
 """
 POINT_SIZE_SMOOTHING = 0.05
+ONE_OFF_KEPT_FOR = MINUTE
+"""After this time, a new series can replace one that was seen only once."""
+EVICTION_PAUSE = HOUR / SERIES_PER_DEVICE_MAX
+"""Ever new names would otherwise use up the bandwidth budget and the hub's limit on series."""
 TOO_MANY_SERIES = f"too many series: a device records at most {SERIES_PER_DEVICE_MAX}"
 TOO_MANY_BACKDATED = "too many backdated readings for the buffer or the bandwidth budget: try later"
 TIME_HINT = "give seconds since 1970, less than 14 days ago and less than 10 minutes ahead"
@@ -43,10 +47,16 @@ class Recorder:
         self._budget = budget
         self._series: dict[SeriesKey, SeriesUsage] = {}
         self._one_second_windows = 0
+        self._next_eviction_at = 0.0
         for window in store.buffer.values():
             self._track_series(window.key, window.last)
             self._track_window(window)
+            self._series[window.key].is_recurring |= window.count > 1
         self.update_schedule()
+
+    @property
+    def sources(self) -> set[str]:
+        return {key.source for key in self._series}
 
     def record(self, readings: Sequence[Reading]) -> str:
         """Store all readings and return "", or store none and return the reason."""
@@ -85,6 +95,7 @@ class Recorder:
         has_new = not keys <= self._series.keys()
         if has_new and len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
             self._forget_series(silent_for=HOUR)
+            self._evict_one_off_series(keys)
             if len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
                 return False
         for reading in readings:
@@ -97,15 +108,32 @@ class Recorder:
         oldest = self.clock.sources.uptime() - max(silent_for, self._budget.schedule.every)
         self._series = {key: each for key, each in self._series.items() if each.used_at > oldest}
 
+    def _evict_one_off_series(self, needed: set[SeriesKey]) -> None:
+        uptime = self.clock.sources.uptime()
+        excess = len(needed | self._series.keys()) - SERIES_PER_DEVICE_MAX
+        oldest = uptime - ONE_OFF_KEPT_FOR
+        evictable = [
+            key
+            for key, usage in self._series.items()
+            if not usage.is_recurring and usage.used_at <= oldest and key not in needed
+        ]
+        if 0 < excess <= len(evictable) and uptime >= self._next_eviction_at:
+            self._next_eviction_at = uptime + excess * EVICTION_PAUSE
+            for key in evictable[:excess]:
+                del self._series[key]
+
     def _track_series(self, key: SeriesKey, value: float) -> None:
         uptime = self.clock.sources.uptime()
         size = schedule.point_size(key, value)
         if usage := self._series.get(key):
             usage.used_at = uptime
+            usage.is_recurring |= uptime >= usage.created_at + 1
             usage.point_bytes += (size - usage.point_bytes) * POINT_SIZE_SMOOTHING
         else:
             header = schedule.header_size(key)
-            self._series[key] = SeriesUsage(header_bytes=header, point_bytes=size, used_at=uptime)
+            self._series[key] = SeriesUsage(
+                header_bytes=header, point_bytes=size, created_at=uptime, used_at=uptime
+            )
 
     def _track_window(self, window: SeriesWindow) -> None:
         usage = self._series[window.key]

@@ -51,10 +51,13 @@ class SeriesUsage(Struct, kw_only=True):
 
     header_bytes: int
     point_bytes: float
+    created_at: float
     used_at: float
     """Seconds since boot."""
     window: range = range(0)
     """The seconds of the newest window."""
+    is_recurring: bool = False
+    """Whether it has had another reading, at least a second after its first."""
 
 
 class SeriesBudget:
@@ -92,11 +95,12 @@ class SeriesBudget:
         self._debt = max(0.0, self._debt - repaid)
         self._updated_at = uptime
         self.has_series = bool(series)
-        headers = sum(each.header_bytes for each in series)
-        points = sum(each.point_bytes for each in series)
+        active = [each for each in series if uptime - each.used_at < self._active_for(each)]
+        headers = sum(each.header_bytes for each in active)
+        points = sum(each.point_bytes for each in active)
         for schedule in self._schedules():
             size = headers + points * schedule.every / schedule.window
-            size += EXCHANGE_BYTES * -(-size // BATCH_MAX_BYTES)
+            size += EXCHANGE_BYTES * max(self.has_series, -(-size // BATCH_MAX_BYTES))
             daily = size * DAY / schedule.every
             if daily <= self.allowance * (SPEED_UP_MARGIN if schedule < self.schedule else 1.0):
                 break
@@ -107,6 +111,13 @@ class SeriesBudget:
 
     def reserve(self, *, is_sending: bool) -> None:
         self._shared.reserved = self._daily if is_sending else 0.0
+
+    def _active_for(self, usage: SeriesUsage) -> float:
+        """Return for how many seconds after its last reading a series affects the schedule."""
+        if usage.is_recurring:
+            return max(HOUR, 2 * self.schedule.every)
+        # Zero on a LAN. A slow uplink cannot afford to start many series with narrow windows.
+        return self.normal.every - self.normal.window
 
     def _schedules(self) -> Iterator[SendSchedule]:
         yield self.normal

@@ -4,7 +4,7 @@ The broker's PUBACK proves nothing, because the hub may be down. While the hub d
 small probes are sent.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 import msgspec
@@ -13,7 +13,13 @@ from msgspec.structs import replace
 
 from edge import decoding
 from edge.mqtt.events import PublishResult
-from edge.telemetry.series import BATCH_MAX_BYTES, READING_LEAD_MAX, SeriesBatch, StoredBatches
+from edge.telemetry.series import (
+    BATCH_MAX_BYTES,
+    READING_LEAD_MAX,
+    SeriesBatch,
+    SeriesKey,
+    StoredBatches,
+)
 from edge.units import HOUR, MINUTE
 from node.readings import batches, schedule, windows
 from node.readings.schedule import EXCHANGE_BYTES, SeriesBudget
@@ -53,6 +59,7 @@ class SeriesSender:
         self.is_hub_answering = False
         self.is_refused = False
         """Whether the broker refuses the topics."""
+        self.on_send_due: Callable[[], None] = lambda: None
         self._store = store
         self._budget = budget
         self._rng = rng
@@ -62,7 +69,8 @@ class SeriesSender:
         self._sent_period: float | None = None
         self._announced_interval = 0
         self._is_draining = False
-        self._is_urgent = False
+        self._urgent_series: set[SeriesKey] = set()
+        self._departed_sources: set[str] = set()
         self._probe_at = 0.0
         self._probe_pause = 0.0
         self._timeouts = 0
@@ -70,12 +78,21 @@ class SeriesSender:
         self._backlog_at = 0.0
         self._backlog_timeouts = 0
 
-    def send_now(self) -> None:
-        """Send the newest readings ahead of the schedule, if the bandwidth budget allows."""
+    def send_now(self, *urgent: SeriesKey) -> None:
+        """Send all closed windows, and the open ones of ``urgent``, if the budget allows."""
         if self._budget.days_in_debt < URGENT_DEBT_DAYS_MAX:
             self._sent_period = -1  # unlike None, this also sends an empty batch
-            # A short window closes soon, and is then sent once, with its final value.
-            self._is_urgent = self._budget.schedule.window > MINUTE
+            self._urgent_series.update(urgent)
+            self.on_send_due()
+
+    def set_departed_sources(self, sources: set[str]) -> None:
+        """Close and send the windows of replicas that have left the device.
+
+        The device may be switched off next, and a late point would replace the successor's value.
+        """
+        if sources - self._departed_sources:
+            self.send_now()
+        self._departed_sources = sources
 
     def unsent_windows(self) -> list[SeriesWindow]:
         """Return the buffer's closed windows that await no acknowledgement, oldest first."""
@@ -84,7 +101,9 @@ class SeriesSender:
         closed = (
             each
             for each in self._store.buffer.values()
-            if each.end <= now - self._close_delay or each.at > now + READING_LEAD_MAX
+            if each.end <= now - self._close_delay
+            or each.at > now + READING_LEAD_MAX
+            or each.key.source in self._departed_sources
         )
         return sorted((each for each in closed if id(each) not in sent), key=lambda each: each.end)
 
@@ -197,11 +216,7 @@ class SeriesSender:
         merged: dict[WindowId, SeriesWindow] = {}
         windows.merge_into(merged, store.with_corrected_times(live, self._budget.schedule.window))
         position = self._read_spool(merged) if can_read else None
-        if self._is_urgent:
-            now = store.clock.now()
-            still_open = (e for e in store.buffer.values() if e.end > now - self._close_delay)
-            windows.merge_into(merged, (e for e in still_open if not e.boot))
-            self._is_urgent = False
+        windows.merge_into(merged, self._take_urgent_windows())
         self._is_draining = store.spool.has_records_after(position or store.spool.cursor)
         self._is_draining |= len(unsent) > len(live)
         # An empty batch shows the hub that the sensors are silent, and not the uplink.
@@ -216,6 +231,18 @@ class SeriesSender:
         )
         has_backlog = self._is_draining or any(each.buffered for each in self._pending)
         return self._encode(upload, merged.values(), has_backlog=has_backlog)
+
+    def _take_urgent_windows(self) -> list[SeriesWindow]:
+        """Return the open windows to send early. They are sent again when they close."""
+        closed_at = self._store.clock.now() - self._close_delay
+        urgent = [
+            each
+            for each in self._store.buffer.values()
+            if each.key in self._urgent_series and each.end > closed_at and not each.boot
+        ]
+        self._urgent_series.clear()
+        self._budget.charge(sum(schedule.point_size(each.key, each.last) for each in urgent))
+        return urgent
 
     def _read_spool(self, merged: dict[WindowId, SeriesWindow]) -> SpoolPosition | None:
         """Add the oldest records to ``merged``, and return the position after them."""

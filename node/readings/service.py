@@ -55,6 +55,7 @@ class ReadingsService(OptionalService):
         self._alerts = LocalAlerts(self._pipeline, agent.emit_event)
         self._agent = agent
         self._send_due = asyncio.Event()
+        self.sender.on_send_due = self._send_due.set
         self._sources: dict[str, str] = {}
         uplink.on_stored = self._handle_answer
         self._update_alerts()
@@ -69,6 +70,7 @@ class ReadingsService(OptionalService):
     def wake(self) -> None:
         """Save here and not in `run`, which a stalled link can block."""
         self._pipeline.maintain()
+        self.sender.set_departed_sources(self._find_departed_sources())
         self._update_alerts()
         self._send_due.set()
 
@@ -109,6 +111,15 @@ class ReadingsService(OptionalService):
         self._alerts.update(
             {sources.replica_source(e.slot, e.workload, node): e.workload for e in watched}
         )
+
+    def _find_departed_sources(self) -> set[str]:
+        """A container that is stopping can still post, so its source has not left yet."""
+        containers = self._agent.observed.containers
+        present: set[tuple[str, str]] = {
+            (e.deployment, e.workload) for e in containers if e.is_running
+        }
+        present.update((each.deployment, each.workload.name) for each in self._agent.replicas())
+        return {each for each in self.recorder.sources if sources.split_source(each) not in present}
 
     def _find_source(self, workload: str) -> str:
         """Return a workload's source. The last one stays valid for a container that is stopping."""

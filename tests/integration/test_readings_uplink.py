@@ -52,6 +52,23 @@ async def test_a_workload_reads_its_alerts_from_its_socket(tmp_path, monkeypatch
     assert [(each["rule"], each["peak"]) for each in json.loads(body)] == [("warm", 2)]
 
 
+async def test_a_window_closes_when_its_replica_has_left(tmp_path):
+    site = long_lived_site(tmp_path)
+    settings = Settings(state=tmp_path / "n1", run=tmp_path)
+    async with running(site.mosquitto()), linked(site) as link:
+        agent = link.agent
+        agent.ledger.me = N1.id
+        assignment = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
+        receive(agent, builders.deployment(), assignment)
+        service = ReadingsService(agent, settings, link, BandwidthBudget(daily=3e6), lambda: 1.0)
+        service.record_flat("web/web", {"app_t": 2})
+        service.wake()
+        assert not service.sender.unsent_windows()
+        receive(agent, builders.tombstone())
+        service.wake()
+        assert [each.last for each in service.sender.unsent_windows()] == [2]
+
+
 async def test_posts_are_delivered_after_a_restart_without_their_deployment(tmp_path):
     site = long_lived_site(tmp_path)
     settings = Settings(state=tmp_path / "n1", run=tmp_path)

@@ -80,3 +80,13 @@ async def test_an_alert_ends_with_its_rule(tmp_path):
     assert device.active()
     device.alerts.update({})
     assert not device.active()
+
+
+async def test_an_alert_sends_only_its_own_open_window_at_once(tmp_path):
+    device = Freezer(tmp_path, 0.0)
+    await device.measure(-18, 20)
+    device.record([Reading(KEY, 7), Reading(series_key(1), -18)])
+    await device.run(1, step=1)
+    assert device.hub.points == {(KEY, START): (-18, 7, 7)}
+    await device.measure(-19, 60)
+    assert device.hub.points[KEY, START] == (-19, -19, 7)

@@ -230,7 +230,7 @@ async def test_late_reading_survives_the_acknowledgement_of_its_window(device):
 async def test_send_now_includes_a_long_open_window(tmp_path):
     device = SensorDevice(tmp_path, "metered")
     await device.run(60, series=1)
-    device.pipeline.sender.send_now()
+    device.pipeline.sender.send_now(series_key())
     await device.run(10)
     assert device.hub.points == device.expected
 
@@ -300,3 +300,46 @@ async def test_hub_learns_the_time_and_the_interval_before_the_first_point(tmp_p
             device.pipeline.budget.schedule.every,
         )
     assert not device.hub.points
+
+
+@pytest.mark.parametrize("uplink", ["lan", "wan", "metered"])
+async def test_departed_replica_is_sent_at_once_and_never_again(tmp_path, uplink):
+    device = SensorDevice(tmp_path, uplink)
+    window = device.pipeline.budget.normal.window
+    await device.run(2.5 * window, series=2, step=window // 6)
+    device.pipeline.sender.set_departed_sources({series_key().source})
+    await device.run(1, step=1)
+    assert device.hub.points == device.expected
+    device.reboot()
+    await device.run(13 * window, step=window)
+    assert device.hub.stored_count == len(device.expected)
+
+
+async def test_longer_interval_is_announced_at_once_and_ends_with_its_series(device):
+    budget = device.pipeline.budget
+    await device.run(80, series=2)
+    await device.run(2, series=100, step=1)
+    assert device.hub.received[-1].every_s == budget.schedule.every > budget.normal.every
+    await device.run(HOUR, series=2, step=600)
+    assert budget.schedule == budget.normal
+
+
+async def test_burst_of_names_neither_widens_windows_nor_keeps_a_new_sensor_out(device):
+    await device.run(20, series=2)
+    for number in range(100, 300):
+        device.record([Reading(series_key(number), 1)])
+    await device.run(60, series=2)
+    await device.run(60, series=3)
+    await device.run(60)
+    assert device.expected.items() <= device.hub.points.items()
+    assert {each.interval for each in device.hub.received} == {60}
+
+
+@pytest.mark.long
+async def test_endless_new_names_stay_within_the_budget(device):
+    await device.run(20, series=2)
+    for minute in range(1, 121):
+        device.record([Reading(series_key(minute * 1000 + n), 1) for n in range(126)])
+        await device.run(60, series=2, step=60)
+    assert device.hub.wire_bytes <= device.pipeline.budget.allowance / 12
+    assert len({key for key, _ in device.hub.points}) <= 4 * 128
