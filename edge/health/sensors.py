@@ -68,19 +68,25 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
 
 
 def check_silence(rows: FleetRows) -> Iterator[Problem]:
+    online = {each.site for each in rows.devices.values() if each.reporting}
     for row in rows.silent_sensors:
         subject = deployment_subject(format_series(row.key), row.site)
         summary = f"{subject.name} has no readings"
         remedy = "check the sensor, and the names in the alert rule"
         if row.last_at:
             summary += f" since {_format_time(row.last_at)} UTC"
-            remedy = "check the sensor and the site's uplink, or forget a removed sensor"
+            remedy = "check the sensor, or forget a removed sensor"
+        is_offline = bool(row.site) and row.site not in online
+        if is_offline:
+            summary += f": site {row.site} is offline"
+            remedy = "check the site's power and uplink"
         yield Problem(
             Kind.METRIC_MISSING,
             subject,
             "warning" if row.is_overdue else "uncertain",
             summary,
             f"edgectl metrics {subject.deployment}; {remedy}",
+            code="site-offline" if is_offline else "",
         )
 
 

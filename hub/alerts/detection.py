@@ -70,6 +70,7 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
                 only_sustains=all(each.sites <= silenced for each in certain),
                 began_at=first.began_at,
                 ended_at=first.ended_at,
+                is_site_offline=first.code == "site-offline",
             )
         )
     return detected

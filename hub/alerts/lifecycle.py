@@ -217,6 +217,17 @@ def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> 
     return _with_period(structs.replace(extended, text=text, advice=advice), problems)
 
 
+def _format_details(problems: Sequence[DetectedProblem]) -> str:
+    """List the problems of reachable sites, then the offline sites."""
+    texts = [each.text or each.subject for each in problems if not each.is_site_offline]
+    parts = [join_truncated(texts, separator="; ")] if texts else []
+    if offline := [each.site for each in problems if each.is_site_offline]:
+        parts.append(
+            f"offline sites: {join_truncated(sorted(set(offline)))} ({len(offline)} series)"
+        )
+    return "; ".join(parts)
+
+
 def summarise_alert(
     kind: AlertKind, subjects: Sequence[str], problems: Sequence[DetectedProblem]
 ) -> tuple[str, str]:
@@ -225,8 +236,8 @@ def summarise_alert(
         return problems[0].text, problems[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
     if kind.startswith("metric") and len(problems) == len(subjects):  # no view has the details
-        details = join_truncated((e.text or e.subject for e in problems), separator="; ")
-        return f"{len(subjects)} {summary}: {details}", problems[0].advice or advice
+        first = min(problems, key=lambda each: each.is_site_offline)
+        return f"{len(subjects)} {summary}: {_format_details(problems)}", first.advice or advice
     if kind == "certificate-ending" and problems:  # `doctor` knows most only from this alert
         advice = problems[0].advice or advice
     return f"{len(subjects)} {summary}: {join_truncated(subjects)}", advice

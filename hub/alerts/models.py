@@ -29,6 +29,8 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     began_at: float = 0.0
     """As in `Problem`."""
     ended_at: float = 0.0
+    is_site_offline: bool = False
+    """Whether an outage of the whole site explains the problem."""
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -59,6 +59,7 @@ class SensorMonitor:
         if not database.path.exists() and not any(_replicas_with_rules(rows, lookup)):
             return rows
         await service.load()
+        await service.apply_intervals()
         replicas = dict(_replicas_with_rules(rows, lookup))
         nodes = {key.source: each.node for key, each in database.series.items()}
         nodes |= {source: row.node for source, row in replicas.items() if row.node}

@@ -64,8 +64,10 @@ class SilenceDetector:
             workload = inputs.workloads[source]
             own = by_source[source]
             announced = inputs.uploads.get(row.node, DeviceUpload()).send_every
-            send_every = max([announced, *(each.send_every for each in own)])
+            intervals = {each.key: each.send_every for each in own}
+            longest = max(intervals.values(), default=0)
             for key, last_at, missing_for in _expected_series(source, workload, own):
+                send_every = max(announced, intervals.get(key, longest))
                 since = max(last_at, self._started_at[source])
                 if not last_at:
                     since = unmatched_since[key] = self._unmatched_since.get(key, now)

@@ -99,6 +99,18 @@ class MetricsDatabase:
         self.series = series
         return CommitResult(inserted, dropped)
 
+    def lengthen_intervals(self, intervals: Mapping[str, int]) -> None:
+        """Apply each device's longer send interval to its series, until their next points."""
+        with self.transaction() as connection:
+            changed = {
+                key: replace(each, send_every=intervals[each.node])
+                for key, each in self.series.items()
+                if intervals.get(each.node, 0) > each.send_every
+            }
+            tables.update_series(connection, changed.values())
+        if changed:
+            self.series = {**self.series, **changed}
+
     def forget(self, keys: Collection[SeriesKey]) -> None:
         with self.transaction() as connection:
             kept = self._delete_series(connection, lambda each: each.key in keys)

@@ -73,6 +73,7 @@ class SeriesService:
         self.uploads: dict[str, DeviceUpload] = {}
         """By device name."""
         self.revisions: RevisionHistory = {}
+        self._intervals: dict[str, int] = {}
         self._excursions = excursion_tables.ExcursionRecorder()
         self.database.schemas.append(excursion_tables.SCHEMA)
         self.database.hooks.append(self._excursions.record)
@@ -117,6 +118,9 @@ class SeriesService:
 
         return await self._run_in_thread(run)
 
+    async def apply_intervals(self) -> None:
+        await self._run_in_thread(partial(self.database.lengthen_intervals, dict(self._intervals)))
+
     async def forget(self, rows: Iterable[SeriesRow]) -> None:
         keys = {SeriesKey(row.source, row.sensor, row.metric) for row in rows}
         await self._run_in_thread(partial(self.database.forget, keys))
@@ -139,6 +143,8 @@ class SeriesService:
         if self.clock_guard.has_jumped and not (batch.backlog and batch.series):
             offsets = (point[0] for series in batch.series for point in series.points)
             self.clock_guard.confirm(now, batch.at + max(offsets, default=0) + batch.for_s)
+        if batch.interval:  # in the order of arrival: an empty batch overtakes the queue
+            self._intervals[node] = batch.interval
         if not batch.series:
             upload = self.uploads.get(node, DeviceUpload())
             if batch.until:

@@ -92,7 +92,7 @@ def draw_series_charts(
             source=source if row.sensor else "",
             points=points[row.id],
             gap=row.stale_after,
-            value=row.value,
+            value=None if row.state == "missing" else row.value,
             limits=row.limits,
             state=_describe_state(row, clock),
             is_alerting=row.state in ALERTING_STATES,

@@ -10,16 +10,21 @@ import msgspec
 import pytest
 
 from edge.api.alerts import AlertRow
+from edge.api.nodes import NodeRow
 from edge.ctl.fleet import overview
-from edge.health import FleetRows, Kind, Problem, Subject
+from edge.health import FleetRows, Kind, Problem, Subject, sensors
+from edge.health.rows import SilentSensor
 from edge.model import DeviceProblem
 from edge.model.metrics import AlertRule
-from edge.telemetry.series import BatchSeries, SeriesBatch
-from hub.alerts import finished_excursions, storage
+from edge.telemetry.series import BatchSeries, SeriesBatch, SeriesKey
+from hub.alerts import detection, finished_excursions, lifecycle, storage
 from hub.alerts.loop import AlertEvaluator
 from hub.alerts.notifications import webhook_formats
 from hub.alerts.notifications.receivers import Webhook
 from hub.broker import messages
+from hub.dashboard.pages import metrics
+from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.parts.times import TimeFormatter
 from hub.fleet.devices import DevicePresence
 from tests.edge.health.test_views import api_rows, dashboard, doctor_findings
 from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier, write_config
@@ -376,6 +381,50 @@ async def test_an_unreachable_site_keeps_its_excursion_and_goes_missing(room):
     await room.wait(20)
     assert room.periods() == [(at(0), 0)]
     assert [each.sites for each in room.notified("metric-missing")] == [("home",)]
+    assert "offline" in room.notified("metric-missing")[0].text
+
+
+def test_an_offline_site_does_not_hide_the_dead_sensors_of_another():
+    sites = {"north": "offline", "south": "ready"}
+    nodes = [
+        NodeRow(name=site, id=site, site=site, labels={}, state=state, reporting=state == "ready")
+        for site, state in sites.items()
+    ]
+    silent = [
+        SilentSensor(SeriesKey(f"web/web~{site}", f"f{number}", "t"), site, NOW, is_overdue=True)
+        for number, site in enumerate(["north"] * 6 + ["south"] * 2)
+    ]
+    rows = FleetRows(
+        ledger=builders.empty_ledger(), now=NOW, nodes=nodes, replicas=(), silent_sensors=silent
+    )
+    problems = detection.detect(sensors.check_silence(rows), rows)
+    text, _ = lifecycle.summarise_alert("metric-missing", [e.subject for e in problems], problems)
+    assert text.index("f6") < text.index("f7") < text.index("offline") < text.index("north")
+
+
+@pytest.mark.parametrize("values", [{}, {1: COLD}])
+async def test_a_longer_interval_applies_to_all_series_also_after_a_restart(room, values):
+    await room.deploy(missing_for=120.0)
+    await room.live(curve(0, 2))
+    await room.send(values, "f2", every_s=1800)
+    await room.wait(3)
+    await room.restart()
+    await room.wait(32)
+    assert {(each.state, each.send_every) for each in room.rows()} == {("ok", 1800)}
+    assert not room.notified("metric-missing")
+    await room.send({31: COLD})
+    await room.wait(40)
+    assert room.rows()[0].state == "missing"
+
+
+async def test_the_legend_has_no_current_value_for_a_missing_sensor(room):
+    await room.deploy(missing_for=120.0)
+    await room.live({0: COLD})
+    await room.wait(10)
+    (row,) = room.rows()
+    page = metrics.select_metrics("/", PageFilters(), [row], room.writer.state.ledger, at(10))
+    (chart,) = metrics.draw_series_charts(page, {row.id: []}, TimeFormatter(now=at(10)))
+    assert [each.series.value for each in chart.lines] == [None]
 
 
 async def test_an_unusable_database_is_reported_and_resolves_nothing(room):
