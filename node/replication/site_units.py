@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import Slot
-from edge.placement import volumes
+from edge.placement import data_moves, slot_kinds, volumes
 from edge.placement.replica_revisions import is_outgoing, replica_spec
 from node.replication import units
 from node.replication.inputs import MoveRequest
@@ -45,7 +45,8 @@ def find_units(
         is_detached = record.history.is_retired or spec.settings is not None
         detached = UnitSpec(unit=record.unit, is_detached=True)
         result.specs[record.unit.id] = detached if is_detached else spec
-    slots = (*site.failover.planned, *site.agent.assigned)
+    excluded = set(_removed_without_data(replicas, deployments))
+    slots = {*site.failover.planned, *site.agent.assigned} - excluded
     running = list(units.replicated_units(deployments, slots))
     running += _outgoing_units(replicas, deployments, running)
     names = {e.unit.deployment for e in running} | {e.unit.deployment for e in records}
@@ -56,7 +57,7 @@ def find_units(
         result.specs.update(grouping.parts())
         if change := grouping.next_change():
             result.regroups.append(change)
-    _add_move_requests(result, site, deployments)
+    _add_move_requests(result, site, deployments, excluded)
     result.offered.update(_drained_outgoing_replicas(site, replicas))
     return result
 
@@ -106,6 +107,25 @@ def _with_running_settings(newest: Deployment, replicas: ReplicaSpecs) -> Deploy
         for each in newest.workloads
     )
     return newest if workloads == newest.workloads else replace(newest, workloads=workloads)
+
+
+def _removed_without_data(
+    replicas: ReplicaSpecs, deployments: Mapping[str, Deployment]
+) -> Iterator[str]:
+    """Yield the replicas without data that a rollout removes from a newly replicated workload.
+
+    They run until the rollout ends. In the unit, they would hold an empty original on their device.
+    """
+    for slot, (revision, workload) in replicas.items():
+        current = deployments.get(revision.name, revision)
+        update = current.workloads_by_name.get(workload.name)
+        if update is None or slot_kinds.workload_has_replica(update, slot):
+            continue
+        if volumes.named_volumes(workload) or data_moves.replication_settings(revision, workload):
+            continue
+        is_replicated = data_moves.replication_settings(current, update)
+        if is_replicated and is_outgoing(revision.version, current):
+            yield slot
 
 
 def _outgoing_units(
@@ -192,7 +212,10 @@ def _drained_outgoing_replicas(site: SiteObservation, replicas: ReplicaSpecs) ->
 
 
 def _add_move_requests(
-    result: SiteUnits, site: SiteObservation, deployments: Mapping[str, Deployment]
+    result: SiteUnits,
+    site: SiteObservation,
+    deployments: Mapping[str, Deployment],
+    excluded: set[str],
 ) -> None:
     agent = site.agent
     ledger = site.agent.ledger
@@ -200,7 +223,7 @@ def _add_move_requests(
     node = ledger.nodes.get(ledger.me)
     anonymous = site.anonymous_volume_users()
     is_leaving = site.is_leaving and ledger.me not in failover.in_downtime
-    for local in units.local_units(deployments, agent.assigned):
+    for local in units.local_units(deployments, agent.assigned.keys() - excluded):
         name = local.unit.id
         deployment = deployments[local.unit.deployment]
         known = result.specs.get(name)

@@ -88,3 +88,14 @@ def test_move_is_refused_until_an_update_has_unmounted_the_volume(world) -> None
     command = f"move shop/db --to {target} --timeout 60s"
     assert run(world, command) == ExitCode.FAILURE
     assert run(world.run_for(20), command) == ExitCode.OK
+
+
+@pytest.mark.parametrize("removed", [PER_SITE, SERVICE | {"replicas": 2}])
+def test_new_replicated_group_does_not_wait_for_data_from_a_removed_replica(world, removed) -> None:
+    assert deploy(world, {"db": ON_FIRST, "cache": removed | APP}, {}) == ExitCode.OK
+    data = {"volumes": ["data:/data"], "replicate": {"every": "10s"}, "needs": ["cache"]}
+    first = SERVICE | {"prefer": {"role": "db"}}
+    group = {"db": first | data, "cache": first}
+    settings = {"together": True, "rollout": ROLLOUT}
+    assert deploy(world.run_for(15), group, settings, "--timeout 60s") == ExitCode.OK
+    assert device_of(world, "db") is device_of(world, "cache")
