@@ -114,14 +114,15 @@ class ReadinessExchange:
             == (need.deployment.name, need.dependency.workload)
             and site_and_number(place.slot)[0] in {site, ""}
         ]
-        ready = {each.slot: self._ready_revision(each, need, data) for each in places}
+        reached = self._reached.get(site, {}).get(key, 0)
+        ready = {each.slot: self._ready_revision(each, need, data, reached) for each in places}
         # A replica that the update removes keeps its revision until the rollout is over.
         staying = [ready[each.slot] for each in places if self._agent.is_in_newest_revision(each)]
         return ReadinessEntry(
             has_replica=bool(places),
             oldest=min(filter(None, staying), default=0),
             newest=max(ready.values(), default=0),
-            reached=self._reached.get(site, {}).get(key, 0),
+            reached=reached,
             is_pending=not all(staying),
             used_in=self._dependant_revision(need),
         )
@@ -148,7 +149,9 @@ class ReadinessExchange:
             self._failed_at.pop(key, None)
         return now < self._failed_at.setdefault(key, now) + rollout.progress_deadline
 
-    def _ready_revision(self, place: ReplicaPlace, need: _SiteNeed, data: DataDecision) -> int:
+    def _ready_revision(
+        self, place: ReplicaPlace, need: _SiteNeed, data: DataDecision, reached: int
+    ) -> int:
         """Return the revision in which a local replica meets a need, or 0."""
         agent = self._agent
         condition = need.dependency.outcome
@@ -161,13 +164,16 @@ class ReadinessExchange:
         )
         if status is None or workload is None or status.version > place.version:
             return 0
-        is_running = any(e.slot == place.slot and e.is_running for e in agent.observed.containers)
+        containers = [each for each in agent.observed.containers if each.slot == place.slot]
+        is_running = any(each.is_running for each in containers)
+        # The revision before an update may have been skipped, or may never have been ready.
+        previous = min((reached, *(each.version for each in containers)))
         if not dependencies.is_condition_met(condition, workload, status, is_running=is_running):
-            return status.version - 1 if status.old_running else 0
+            return min(previous, status.version - 1) if status.old_running else 0
         # An unchanged container is healthy in the new revision before its restore point is saved.
         is_unchecked = data.checked.get(place.slot, 0) < status.version
         if workload.replicate and (is_unchecked or place.slot in data.waits):
-            return min(status.version, place.version - 1)
+            return min(previous, status.version, place.version - 1)
         return status.version
 
     def _track_missing(self, entries: Mapping[str, Sequence[ReadinessEntry]], now: float) -> None:

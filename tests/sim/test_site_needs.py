@@ -384,3 +384,21 @@ def test_start_during_a_slow_stop_follows_the_needs(world, monkeypatch) -> None:
     assert run(world, "start shop --yes --timeout 100s") == ExitCode.OK
     assert serving(world) == all_at(3)
     assert_order(world, since)
+
+
+@pytest.mark.parametrize("world", [{"north": 2}], indirect=True, ids=[""])
+@pytest.mark.parametrize("timeout", ["1s", "20s"], ids=["skipped", "never-healthy"])
+def test_migration_waits_if_the_database_was_not_ready_in_its_revision(world, timeout) -> None:
+    slow = {"health": SERVICE["health"] | {"start_period": "300s"}}
+    changes = {
+        "db": slow | {"require": {}, "volumes": [], "failover": "strict"},
+        "migrate": {"require": {}, "replicas": 2, "image": "registry.example/app:1"},
+    }
+    assert deploy(world, 1, **changes) == ExitCode.OK
+    since = world.run_for(5).kernel.now
+    device_of(world, "db").containers.find_fault = lambda each: (
+        "unhealthy" if each.version == 2 else ""
+    )
+    assert deploy(world, 2, f"--timeout {timeout}", **changes) == ExitCode.TIMED_OUT
+    assert deploy(world, 3, **changes) == ExitCode.OK
+    assert runs(world, "migrate", since)[0].began_at >= runs(world, "db")[-1].ready_at
