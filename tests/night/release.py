@@ -84,7 +84,11 @@ RELEASE_PARTS = {
         ),
     ),
     "release-shop": Part(15, "the example shop at three sites", on_labs("shop")),
-    "release-soak": Part(10, "a real application through five events", on_labs("soak")),
+    "release-soak": Part(
+        10,
+        "a real application through five events",
+        on_labs("soak::a_real_application_keeps_working_through_ordinary_events[split]"),
+    ),
     "release-network": Part(
         20,
         "sites, gateways, DNS, IPv6, enrolment, several hubs and the lab",
