@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from msgspec import Meta
 
 from edge.model.folders import FolderEntry
+from edge.model.metrics import Collect
 
 MAX_ITEMS = 3  # parts of a list: enough for order, repeats and emptiness
 MAX_TEXT_LENGTH = 12  # characters of a free text: enough for escapes; the bounds have own tests
@@ -43,6 +44,8 @@ def _structs(shape: type[msgspec.Struct]) -> st.SearchStrategy[Any]:
     free = {f.name: values(hints[f.name]) for f in fields if not f.required}
     if shape is FolderEntry:  # it validates its path
         needed["path"] = st.sampled_from(["a", "b", "a/b"])
+    if shape is Collect:  # it validates its topic
+        needed["topic"] = st.sampled_from(["mqtt://broker/a/+", "mqtts://192.0.2.1/b"])
     return st.fixed_dictionaries(needed, optional=free).map(lambda kept: shape(**kept))
 
 
