@@ -398,6 +398,18 @@ class SiteConfig(Struct, kw_only=True):
         spec = replica_spec(slot, 0, {}, self.ledger.deployments.get(deployment_of(slot)))
         return spec is not None and not slot_kinds.is_autoscaled_replica(spec[1], slot)
 
+    def has_lease_ended(self, slot: Slot, device: str, version: int) -> bool:
+        """Return whether a replica is ``strict`` here, but a peer's later revision has no failover.
+
+        The peer does not count if the failover plan names another owner.
+        """
+        local = self.find_movable_replica(slot)
+        if local is None or not local.is_strict or version <= local.version:
+            return False
+        owner, _ = self.planned.get(slot, (device, 0))
+        spec = replica_spec(slot, version, self.revisions())
+        return owner == device and spec is not None and spec[1].failover == "none"
+
     def find_movable_replica(self, slot: str) -> MovableReplica | None:
         """Return the replica with this ID and its workload, or None if it cannot fail over."""
         self.refresh()

@@ -30,6 +30,7 @@ from node.failover.claims import (
     OWNERSHIP_CLAIM_TOMBSTONE,
     OwnershipClaim,
     ReplicaOwnershipAnnouncer,
+    read_claim,
 )
 from node.failover.drains import DrainedReplicas
 from node.failover.models import (
@@ -274,7 +275,7 @@ class FailoverLoop:
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
             self.request_report()
         before = self.failover.ownership.copy()
-        for slot in self.agent.given_up:
+        for slot in (*self.agent.given_up, *self._obsolete_takeovers(view)):
             self.failover.release_replica(Slot(slot))
         self._forget_outdated_announcements()
         inputs = self._constrained_input(view, now)
@@ -540,6 +541,22 @@ class FailoverLoop:
         for slot, version in self._superseded_announcements().items():
             if self.agent.assigned_revision(slot) not in {0, version}:
                 del self.failover.ownership.versions[Slot(slot)]
+
+    def _obsolete_takeovers(self, view: MeshView) -> list[Slot]:
+        """Return the replicas that wait for a lease here, but run on a peer without failover.
+
+        That peer no longer renews the lease, so this device would get it and start a second copy.
+        """
+        waiting = self.outcome.waits.keys() - self.outcome.leases.keys()
+        return [
+            slot
+            for slot in sorted(waiting)
+            for device in view.alive_devices
+            if (claim := read_claim(view, device, slot))
+            if self.site_config.has_lease_ended(slot, device, claim.version)
+            if slot not in self.agent.hub_assigned_replica_ids()
+            if not self._local_replica(slot).is_running
+        ]
 
     def _is_term_needed(self, slot: Slot) -> bool:
         return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)

@@ -39,3 +39,28 @@ def test_standby_that_misses_the_end_of_failover_starts_no_second_copy(world, ol
     world.network.cut_links(network.links_between_groups(standbys, [network.BROKER]))
     assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
     assert {each.node for each in world.run_for(60).container_runs} == {first.node}
+
+
+@pytest.mark.parametrize("world", [{"a": 3}], indirect=True)
+def test_takeover_that_waits_for_the_lease_ends_with_the_failover(world) -> None:
+    def set_failover(mode: str) -> None:
+        service = SERVICE | {"failover": mode}
+        workloads = {"db": service | {"serves": ["80:8081"]}, "web": service}
+        rollout = {"healthy_for": "10s"}
+        assert deploy(world, workloads, together=True, rollout=rollout) == ExitCode.OK
+
+    set_failover("strict")
+    owners = {(each.slot, each.node) for each in world.run_for(10).container_runs}
+    standby = world.nodes[min(world.nodes.keys() - {node for _, node in owners})]
+    site = standby.daemon.site
+    # As after a takeover race, the standby has yet to see the winner's claim.
+    others = sorted(world.nodes.keys() - {standby.name})
+    links = network.links_between_groups([standby.name], others)
+    world.network.cut_links(links)
+    world.run_for(5)
+    site.failover.ownership.take_over("shop/db.1", site.failover.me, site.clock())
+    assert "shop/db.1" in world.run_for(2).nodes[standby.name].daemon.agent.assigned
+    world.kernel.after(3, lambda: world.network.restore_links(links))
+    set_failover("none")
+    assert {(each.slot, each.node) for each in world.run_for(40).container_runs} == owners
+    assert not standby.daemon.agent.assigned
