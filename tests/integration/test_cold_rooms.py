@@ -120,7 +120,7 @@ class Stores:
         ]
 
     def check_export(self, site, since, until):
-        sleep_until(until)
+        sleep_until(until + WINDOW / 2)  # after an alert, a part of the last window arrives early
         readings = self.freezers[site].readings
         windows = range(since, until, WINDOW)
         expected = [(at, min(readings[at]), readings[at][-1], max(readings[at])) for at in windows]
