@@ -33,3 +33,10 @@ def test_retry_does_not_hide_a_deadlock(monkeypatch, is_deadlock) -> None:
     monkeypatch.setattr(SiteReadiness, "awaited_by_update", awaited_by_update)
     monkeypatch.setattr(CombinedRun, "_play_steps", play_steps)
     assert bool(CombinedRun(1, site_share=0).play().problems) == is_deadlock
+
+
+@pytest.mark.long
+def test_operator_promotes_past_an_empty_percentage_wave() -> None:
+    result = CombinedRun(962049, site_share=0.7).play()
+    assert not result.problems
+    assert result.has_converged

@@ -7,6 +7,7 @@ from pathlib import Path
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.names import deployment_of
+from edge.rollout.waves import lot
 from tests.sim.combined import effects
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.edgectl import Process
@@ -63,15 +64,28 @@ class RandomOperator:
         command(name)
 
     def continue_rollouts(self) -> None:
-        """Resume the rollouts that this operator has paused, and promote blue-green ones."""
+        """Resume the rollouts that this operator has paused, and promote those that need it."""
         for name, newest in self._facts.newest.items():
             actions = self._facts.controls[name, newest.version]
             if newest.rollout is None or not newest.fallback or "abort" in actions:
                 continue
             if actions[-1:] == ["pause"]:
                 self.resume_rollout(name)
-            elif newest.rollout.strategy == "blue-green" and "promote" not in actions:
+            elif "promote" not in actions and self._needs_promotion(newest):
                 self._run("", f"rollout promote {name}")
+
+    def _needs_promotion(self, revision: Deployment) -> bool:
+        """Return whether a rollout is blue-green, or has paused at an empty percentage wave."""
+        assert revision.rollout is not None
+        if revision.rollout.strategy == "blue-green":
+            return True
+        first = revision.rollout.waves[0]
+        hosts = {each.node for each in self._facts.runs(revision.name) if each.is_running}
+        if first.nodes or any(lot(revision.name, each) < first.share for each in hosts):
+            return False
+        pause = f"{revision.name} revision {revision.version} is paused: no device in wave 1 "
+        has_paused = any(pause in str(each) for each in self._facts.simulation.trace.lines)
+        return has_paused and len(revision.rollout.waves) > 1
 
     def resume_rollout(self, name: str) -> None:
         self._run("", f"rollout resume {name}")
