@@ -9,6 +9,7 @@ from edge.sim import network
 from edge.sim.device import runtime
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
+from tests.sim.combined.scenario import CombinedRun
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later, world
 
 __all__ = ["world"]
@@ -240,3 +241,7 @@ def test_failed_update_rolls_back_to_a_first_revision_that_failed_too(world, fau
     assert deploy(world, first | {"db": SERVICE}, rollout=ROLLOUT) == ExitCode.OK
     runs = world.run_for(15).container_runs
     assert [e.version for e in runs if e.is_running and e.slot == "shop/db.1"] == [3]
+
+
+def test_rollout_may_pause_at_the_only_working_revision() -> None:
+    assert not CombinedRun(962054, site_share=0.7).play().problems

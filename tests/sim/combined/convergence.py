@@ -65,7 +65,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     old = {each.subject: each.causes for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
-    common -= set(_moved_by_earlier_revision(facts, newest, fallback))
+    common -= set(_left_at_earlier_revision(facts, newest, fallback))
     down = (each for each in gaps if each.subject in common)
     return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
 
@@ -89,21 +89,33 @@ def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) ->
             yield slot
 
 
-def _moved_by_earlier_revision(
+def _left_at_earlier_revision(
     facts: Facts, newest: Deployment, fallback: Deployment
 ) -> Iterator[str]:
-    """Yield the replicas that a pause leaves at the revision that moved them to their device."""
+    """Yield the replicas that a pause leaves at a revision between the newest and its fallback.
+
+    That revision moved them to their device, or served throughout a failed start-first update.
+    """
     assert newest.rollout is not None
     if newest.rollout.on_failure != "pause":
         return
     allowed = {slot: facts.allowed_devices(slot, each) for slot, each in facts.slots(fallback)}
     for run in facts.running():
         is_moved = run.slot in allowed and run.node not in allowed[run.slot]
-        if is_moved and fallback.version < run.version < newest.version:
+        may_stay = is_moved or _is_only_working_revision(facts, run, newest)
+        if may_stay and fallback.version < run.version < newest.version:
             revision = facts.revisions[newest.name, run.version]
             gaps = {each.subject for each in _revision_gaps(facts, revision)}
             if run.slot not in gaps - set(_blue_green_pairs(facts, newest, revision)):
                 yield run.slot
+
+
+def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deployment) -> bool:
+    """Return whether a container outlived a faulty update whose rollback target is faulty too."""
+    own = (e for e in facts.runs(newest.name) if (e.slot, e.node) == (run.slot, run.node))
+    bad = [each for each in own if is_bad(facts.workload(each))]
+    has_outlived = any(e.version == newest.version and e.began_at > run.began_at for e in bad)
+    return has_outlived and any(each.version == newest.fallback for each in bad)
 
 
 def _was_interrupted(facts: Facts, since: float) -> bool:
