@@ -99,3 +99,13 @@ def test_new_replicated_group_does_not_wait_for_data_from_a_removed_replica(worl
     settings = {"together": True, "rollout": ROLLOUT}
     assert deploy(world.run_for(15), group, settings, "--timeout 60s") == ExitCode.OK
     assert device_of(world, "db") is device_of(world, "cache")
+
+
+def test_drain_fails_if_a_replica_fails_over_from_a_copy_instead_of_moving(world) -> None:
+    data = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
+    assert deploy(world, {"db": SERVICE | data | {"failover": "strict"}}, {}) == ExitCode.OK
+    source = device_of(world.run_for(25), "db")
+    source.cut_power()
+    command = f"node drain {source.name} --wait --timeout 60s"
+    assert run(world.run_for(2), command) == ExitCode.ROLLOUT_FAILED
+    assert device_of(world, "db") is not source

@@ -56,7 +56,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         warnings += [f"warning: {volume.summary}" for volume in left]
         warnings += self._removal_warnings(rows.replicas)
         warnings += self._copy_warnings(rows.nodes)
-        if problem := self._problem():
+        if problem := self._problem() or self._failover_problem(rows.nodes):
             return Progress("failed", f"cannot finish draining: {problem}", notices=warnings)
         return Progress("done", f"{self._devices}: drained", notices=warnings)
 
@@ -126,6 +126,23 @@ class Drain(Operation[FleetRows], kw_only=True):
                     f"warning: the data of {slot} has no copy on a remaining device yet;"
                     f" keep {self._devices} on until `edgectl volumes` lists a complete one"
                 )
+
+    def _failover_problem(self, nodes: Sequence[NodeRow]) -> str:
+        """Return a problem if an offline device still has the original of a moved replica."""
+        if self.leaves_data:
+            return ""
+        offline = device_rows.unavailable_devices(nodes)
+        for row in nodes:
+            if row.name not in offline or row.name not in self.tracker.requests:
+                continue
+            kept = (e for e in row.data or () if e.role == "primary" and e.move != "handed-over")
+            if slots := sorted(self.tracker.moving & {slot for e in kept for slot in e.slots}):
+                return (
+                    f"{row.name} is offline and has not reported handing over the data of"
+                    f" {join_truncated(slots)}, so the latest writes may be only there;"
+                    " keep the device, and see `edgectl volumes`"
+                )
+        return ""
 
     def _problem(self) -> str:
         if self._unmoved:
