@@ -417,7 +417,7 @@ EXHAUSTIVE_PARTS = {
         ),
     ),
     "remote-write": Part(
-        15,
+        20,
         "a week's backlog to Prometheus and VictoriaMetrics",
         ("interop -k remote_write",),
         ("hub/remote_write", "hub/series", "node/readings"),
