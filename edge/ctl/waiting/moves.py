@@ -62,6 +62,8 @@ class MoveTracker(Struct, kw_only=True):
 
     Their `request` alone does not identify them: drains and revisions are numbered separately.
     """
+    detours: set[str] = field(default_factory=set)
+    """The devices that ran a replica on its way to `target`, after a drain or a failover."""
 
     def review(
         self, nodes: Iterable[NodeRow], replicas: Sequence[ReplicaRow], elapsed: float
@@ -100,17 +102,21 @@ class MoveTracker(Struct, kw_only=True):
 
     def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
         """Like `review`, but ignore the devices' reports if no data is expected to move."""
+        if self.target and self.requests:
+            running = (e for e in rows.replicas if e.slot in self.moving and e.wanted and e.healthy)
+            self.detours.update(each.node for each in running if each.node != self.target)
         nodes = rows.nodes if self.moving or self.unconfirmed else ()
         return self.review(nodes, rows.replicas, elapsed)
 
     def has_source_kept_data(self, rows: FleetRows) -> bool:
         """Return whether a source device still has the data, as after a failover during a move."""
         left = (row.data_left_on for row in rows.replicas if row.slot in self.moving)
-        return not self.requests.keys().isdisjoint(left) or any(
+        sources = self.requests.keys() | self.detours
+        return not sources.isdisjoint(left) or any(
             data.role == "primary" and data.move != "handed-over"
             for row in rows.nodes
             for data in row.data or ()
-            if row.name in self.requests and self.moving.intersection(data.slots)
+            if row.name in sources and self.moving.intersection(data.slots)
         )
 
     def _may_succeed(self, status: DataStatus) -> bool:
