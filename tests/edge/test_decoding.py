@@ -1,5 +1,7 @@
 """Every kind of malformed input gives the caller's error, or None."""
 
+import gc
+
 import msgspec
 import pytest
 
@@ -30,7 +32,9 @@ def test_valid_input_is_decoded(codec):
 
 
 @pytest.mark.parametrize("case", MALFORMED)
-def test_malformed_input_is_refused(case):
+def test_malformed_input_is_refused(case, request):
+    gc.disable()  # the finalisers of other tests' garbage would fail at the recursion limit
+    request.addfinalizer(gc.enable)
     data, codec = MALFORMED[case]
     assert decoding.try_decode(data, list, codec=codec) is None
     with pytest.raises(StoreError, match=r"^the place: "):
