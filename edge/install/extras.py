@@ -18,7 +18,7 @@ MODULES_BY_PIP_EXTRA = {
     ),
     "node": ("paho", "podman", "requests", "segno", "zeroconf"),
 }
-"""The modules that Tutti imports from each extra. The lab needs all three extras."""
+"""The modules that Tutti imports from each extra."""
 
 
 class MissingPipExtraHandler:

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 
 from edge.errors import LabError
-from edge.install import extras, packages, system
+from edge.install import packages, system
+from edge.lab import daemons
 
 # Seconds. These commands are quick, so one that takes longer is hung.
 COMMAND_TIMEOUT = 30.0
@@ -58,8 +59,8 @@ def check_requirements() -> None:
     """Raise `LabError` unless this runs as root and all tools are installed."""
     if os.geteuid() != 0:
         raise LabError("cannot build a lab: it needs root privileges; run the command with sudo")
-    if advice := extras.explain_missing_pip_extras(*extras.MODULES_BY_PIP_EXTRA):
-        raise LabError(f"cannot build a lab, which needs all pip extras: {advice}")
+    for program in daemons.ROLES:
+        daemons.command(program)
     if missing := system.missing_packages(REQUIRED_PACKAGES):
         install = f"apt-get install --no-install-recommends {' '.join(missing)}"
         raise LabError(f"cannot build a lab: programs are missing; run {install}")

@@ -15,8 +15,9 @@ import json
 import time
 from pathlib import Path
 
-from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
+from edge.lab.daemons import NODE_PROGRAM
 from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from tests.bench import fleet as fleets
 from tests.bench import measure

@@ -16,13 +16,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import edge
-from edge.ctl.lab.lab_fleet import PROGRAMS_ENV_VAR
 from edge.image.content import docstrings, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import build, debian, libraries
 from edge.image.package.build import SITE_PACKAGES
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
 from edge.lab import processes
+from edge.lab.daemons import PROGRAMS_ENV_VAR
 from tests.bench import measure
 from tests.bench.measure import PACKAGES_DIR, BenchFailed
 from tests.support import download_cache

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
+from edge.lab.daemons import NODE_PROGRAM
 from edge.runs import schedule
 from tests.integration.test_functions import fill
 from tests.support import labs, sites

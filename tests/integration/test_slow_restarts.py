@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from edge.ctl.lab.lab_fleet import NODE_PROGRAM, PROGRAMS_ENV_VAR
 from edge.lab.controller import LabController
+from edge.lab.daemons import NODE_PROGRAM, PROGRAMS_ENV_VAR
 from edge.lab.layout import DEFAULT_SITE
 from netmesh.mesh import seconds_since_boot
 from node.lease.guard import LeaseGuard

@@ -10,8 +10,9 @@ from collections import defaultdict
 from contextlib import contextmanager
 from datetime import datetime
 
-from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
+from edge.lab.daemons import NODE_PROGRAM
 from tests.support import manual, manual_node
 from tests.support.labs import wait
 from tests.support.podman_box import run

@@ -4,8 +4,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from edge.ctl.lab.lab_fleet import NODE_PROGRAM
 from edge.lab.controller import LabController
+from edge.lab.daemons import NODE_PROGRAM
 from tests.support.labs import Lab
 
 MANIFEST = """

@@ -11,7 +11,6 @@ import os
 import shlex
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stderr, redirect_stdout
@@ -27,9 +26,10 @@ from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError, LabError
-from edge.lab import layout, podman, programs
+from edge.lab import daemons, layout, podman, programs
 from edge.lab.board import cgroups
 from edge.lab.controller import LabController
+from edge.lab.daemons import HUB_PROGRAM, NODE_PROGRAM
 from edge.lab.faults import FaultInjector
 from edge.lab.layout import (
     BROKER_MACHINE_NAME,
@@ -50,11 +50,6 @@ SERVER_START_TIMEOUT = 90.0
 """Seconds to wait for a server to listen. A hub takes 1 s, and a broker cluster 10 s."""
 POLL_INTERVAL = 0.2
 EXECUTABLE_MODE = 0o755
-SOURCE_ROOT = Path(__file__).parents[3]
-HUB_PROGRAM = "edge-hub"
-NODE_PROGRAM = "edge-node"
-PROGRAMS_ENV_VAR = "EDGE_LAB_PROGRAMS"
-"""For benchmarks: a folder with the edge-hub and edge-node scripts to run as the lab's daemons."""
 NODE_UNIT_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}
 """The variables with which `edge-node.service` reduces the daemon's memory."""
 UPLINK_ENV_VAR = "EDGE_NODE_UPLINK"
@@ -80,12 +75,12 @@ NODE_SCRIPT = """#!/bin/sh
 verb=$1
 shift
 export PYTHONPATH={root}
-exec {python} -Pm node.cli "$verb" --state {state} --run {run} "$@"
+exec {command} "$verb" --state {state} --run {run} "$@"
 """
 HUB_SCRIPT = """#!/bin/sh
 # This machine's own edge-hub.
 export PYTHONPATH={root} EDGE_HUB_STATE={state}
-exec {python} -Pm hub.cli "$@"
+exec {command} "$@"
 """
 
 ProgressLogger = Callable[[str], None]
@@ -179,7 +174,7 @@ class LabFleet:
             return postgresql.server_command(machine.state, machine.address), {}
         if self.machine_daemon_name(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
-        hub_argv = (*daemon_command(HUB_PROGRAM), "run", "--state", str(machine.state))
+        hub_argv = (*daemons.command(HUB_PROGRAM), "run", "--state", str(machine.state))
         argv = hub_argv if name.startswith(HUB_MACHINE_NAME) else self._node_argv(machine)
         return argv, self._environment(machine)
 
@@ -408,7 +403,7 @@ class LabFleet:
     def _node_argv(self, machine: LabMachine) -> tuple[str, ...]:
         return (
             *cgroups.exec_prefix(machine, "daemon"),
-            *(*daemon_command(NODE_PROGRAM), "run", "--name", machine.name),
+            *(*daemons.command(NODE_PROGRAM), "run", "--name", machine.name),
             *("--state", str(machine.state), "--run", str(_run_folder(machine))),
             *("--podman", f"unix://{machine.socket}"),
             *("--join", str(_join_file(machine))),
@@ -432,26 +427,25 @@ class LabFleet:
     def _write_scripts(self) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE_MODE)
-        root = shlex.quote(str(SOURCE_ROOT))
-        python = shlex.quote(sys.executable)
         for hub in self.lab.machines_of_kind(HUB_MACHINE_NAME):
-            script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
+            script = HUB_SCRIPT.format(**_script_fields(HUB_PROGRAM), state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
             command = " ".join(podman.podman_command(node))
             self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
             run = _run_folder(node)
-            script = NODE_SCRIPT.format(root=root, python=python, state=node.state, run=run)
+            script = NODE_SCRIPT.format(**_script_fields(NODE_PROGRAM), state=node.state, run=run)
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
         files.write(node.podman_config_dir / "bin" / name, script.encode(), mode=EXECUTABLE_MODE)
 
     def _environment(self, machine: LabMachine) -> dict[str, str]:
+        modules = daemons.python_path(NODE_PROGRAM if machine in self.lab.nodes else HUB_PROGRAM)
         return {
             "HOME": str(machine.folder),
             "PATH": programs.SEARCH_PATH,
-            **({} if os.environ.get(PROGRAMS_ENV_VAR) else {"PYTHONPATH": str(SOURCE_ROOT)}),
+            **({"PYTHONPATH": modules} if modules else {}),
             "PYTHONUNBUFFERED": "1",
             # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
@@ -485,9 +479,9 @@ class LabFleet:
         return stdout.getvalue()
 
     def _hub(self, *arguments: str) -> None:
-        argv = (*daemon_command(HUB_PROGRAM), *arguments)
+        argv = (*daemons.command(HUB_PROGRAM), *arguments)
         environment = dict(os.environ)
-        if environment.get(PROGRAMS_ENV_VAR):
+        if not daemons.python_path(HUB_PROGRAM):
             environment.pop("PYTHONPATH", None)  # it would replace the program's own modules
         done = subprocess.run(argv, capture_output=True, text=True, check=False, env=environment)
         if done.returncode:
@@ -499,11 +493,9 @@ class LabFleet:
         return LabError(f"cannot set up lab {self.lab.name}: {command}: {problem}")
 
 
-def daemon_command(program: str) -> tuple[str, ...]:
-    """Return the command that starts ``edge-hub`` or ``edge-node``."""
-    if folder := os.environ.get(PROGRAMS_ENV_VAR):
-        return (str(Path(folder, program)),)
-    return sys.executable, "-Pm", "hub.cli" if program == HUB_PROGRAM else "node.cli"
+def _script_fields(program: str) -> dict[str, str]:
+    root = shlex.quote(daemons.python_path(program))
+    return {"root": root, "command": shlex.join(daemons.command(program))}
 
 
 def _requested_uplink() -> str:
