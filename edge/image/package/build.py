@@ -5,6 +5,7 @@ commit. The hub's package includes the device packages so that it can serve them
 edgectl package includes their digests, so that a hub cannot substitute others.
 """
 
+import argparse
 import gzip
 import os
 import shutil
@@ -33,18 +34,20 @@ PYVENV_CFG = "home = /usr/bin\ninclude-system-site-packages = false\n"
 DEVICE_PACKAGES_DIR = "share/packages"
 """The venv folder with the device .deb files (hub package) or their checksums (edgectl)."""
 CHECKSUMS_FILE = "SHA256SUMS"
+OUTPUT_PATTERNS = ("tutti-*.deb", "tutti_edge-*.whl", "tutti_edge-*.tar.gz", CHECKSUMS_FILE)
 
 AddFilesCallback = Callable[[Path], None]
 """A function that adds extra files to a Debian package, given the path of its venv."""
 
 
 def main() -> None:
-    """Build everything into the directory in ``argv[1]``, by default ``dist``."""
-    out = Path(sys.argv[1] if len(sys.argv) > 1 else "dist").absolute()
+    """Build everything into the folder that the command line names."""
+    parser = argparse.ArgumentParser(prog="./dev package")
+    parser.add_argument("folder", nargs="?", type=Path, default="dist", help="default: dist")
+    out = parser.parse_args().folder.absolute()
     os.environ["SOURCE_DATE_EPOCH"] = str(payload.source_date_epoch(SOURCE_ROOT))
     try:
-        shutil.rmtree(out, ignore_errors=True)
-        out.mkdir(parents=True)
+        clear_output_folder(out)
         os.chdir(SOURCE_ROOT)  # hatchling builds the current directory
         build = ("-Pm", "hatchling", "build", "-d", out)
         tools.run_command(sys.executable, *build, env=dict(os.environ))
@@ -54,6 +57,17 @@ def main() -> None:
         sys.exit(f"package: {error}")
     for path in sorted(out.iterdir()):
         print(f"{path.stat().st_size / 1e6:6.1f} MB  {path}")
+
+
+def clear_output_folder(folder: Path) -> None:
+    """Remove an earlier build; raise `ImageError` if the folder has anything else."""
+    folder.mkdir(parents=True, exist_ok=True)
+    paths = sorted(folder.iterdir())
+    for path in paths:
+        if not any(map(path.match, OUTPUT_PATTERNS)):
+            raise ImageError(f"cannot build in {folder}, which has {path.name}; name a new folder")
+    for path in paths:
+        path.unlink()
 
 
 def render_checksums(folder: Path) -> str:

@@ -12,6 +12,7 @@ import pytest
 
 from edge import __version__
 from edge.ctl.command_server import client
+from edge.errors import ImageError
 from edge.image.content import wheels
 from edge.image.package import build, debian
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE
@@ -177,3 +178,14 @@ def test_dependencies_come_from_the_wheel_and_not_from_the_installed_metadata(tm
         fields = "Name: tutti-edge\nRequires-Dist: tomli; extra == 'node'\n"
         archive.writestr("tutti_edge-1.dist-info/METADATA", fields)
     assert build.python_dependencies(NODE_PACKAGE, wheel) == {"tomli"}
+
+
+def test_a_build_removes_only_an_earlier_build(tmp_path):
+    (tmp_path / "tutti-node_0.3.0_amd64.deb").touch()
+    (tmp_path / "work.txt").touch()
+    with pytest.raises(ImageError, match=r"work\.txt"):
+        build.clear_output_folder(tmp_path)
+    assert len(list(tmp_path.iterdir())) == 2
+    (tmp_path / "work.txt").unlink()
+    build.clear_output_folder(tmp_path)
+    assert not list(tmp_path.iterdir())
