@@ -403,6 +403,12 @@ EXHAUSTIVE_PARTS = {
         integration("package_address"),
         ("node/floating", "node/network/dns", "node/systemd"),
     ),
+    "package-data": Part(
+        10,
+        "replicated data after an upgrade from 0.3.0, and its rollback",
+        integration("package_data"),
+        (*REPLICATION, "node/upgrade", "node/systemd"),
+    ),
     "hub-upgrade": Part(
         15,
         "`edge-hub upgrade` under systemd",
