@@ -39,7 +39,7 @@ class RestrictedKey(model.Value, frozen=True):
 class RestrictedKeys(Document, frozen=True, tag="restricted-keys"):
     """The fleet's deploy keys and read-only operators, signed by its root key.
 
-    They are not in `Trust`, because a device that rolls back to 0.2.0 must be able to read that.
+    They are not in `Trust`, because a device must be able to read that after a downgrade.
     """
 
     version: Annotated[Counter, Since(11, called="deploy keys and read-only operators")]

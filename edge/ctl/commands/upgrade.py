@@ -55,7 +55,7 @@ def upgrade() -> None:
     "--package", "packages", multiple=True, type=FILE_TYPE, help="A tutti-node .deb; repeatable."
 )
 @click.option("--dry-run", is_flag=True, help="Show the plan; upload and sign nothing.")
-@click.option("--bridge", is_flag=True, help="Upgrade images of 0.2.0, which have no updater.")
+@click.option("--bridge", is_flag=True, help="Upgrade old images that have no updater.")
 @click.option(
     "--bridge-image",
     default="docker.io/library/busybox:stable",
