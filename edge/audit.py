@@ -20,10 +20,10 @@ from edge.sealing import Signer
 RECORD_TYPE = f"{envelope.TYPE_PREFIX}audit-record.v1+json"
 DIGEST_BYTES = 32
 SECRET_ACTION = "secret"  # noqa: S105 - a name
-READ_ONLY_CALLS = frozenset(
-    {"describe", "journal", "log", "logs", "reach", "reboot-status", "volumes"}
-)
-"""Calls that read only logs or status. One command may send them to thousands of devices."""
+STATUS_CALLS = frozenset({"describe", "reach", "reboot-status", "volumes"})
+"""Calls that need no entry. One command may send them to thousands of devices."""
+READ_ONLY_CALLS = STATUS_CALLS | {"journal", "log", "logs"}
+"""Calls that diagnose faults, and so must work while the hub cannot store their entry."""
 
 
 class AuditRecord(Value, frozen=True):

@@ -16,7 +16,7 @@ from edge import audit, decoding, envelope
 from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.async_events import wait_for_event
-from edge.errors import RequestError, WireError
+from edge.errors import RequestError, StoreError, WireError
 from edge.names import Counter
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
@@ -149,7 +149,7 @@ class RemoteCallRoutes:
             latest = state.reports.get(state.ledger.names[node])
             if latest and latest.schema >= AUDIT_CHECK_MIN_SCHEMA:
                 digest = audit.call_digest(operator_key, record.action, record.target)
-        if not (record and digest and record.action in audit.READ_ONLY_CALLS):
+        if not (record and digest and record.action in audit.STATUS_CALLS):
             item = AuditItem(
                 at=self.writer.clock(),
                 stream=f"call/{node}",
@@ -157,7 +157,12 @@ class RemoteCallRoutes:
                 operator=operator_key,
                 envelope=signed,
             )
-            await self.writer.database.commit(WriteBatch(calls=(item,)))
+            try:
+                await self.writer.database.commit(WriteBatch(calls=(item,)))
+            except StoreError:
+                if not (record and record.action in audit.READ_ONLY_CALLS):
+                    raise
+                self.writer.backlog.requeue_calls((item,))
         return msgspec.structs.replace(hello, content=hello.content + digest)
 
 

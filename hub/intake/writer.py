@@ -296,6 +296,7 @@ class StateWriter:
                 await self.database.commit(batch)
             except BaseException:
                 self.backlog.requeue_events(batch.events)
+                self.backlog.requeue_calls(batch.calls)
                 raise
             self.backlog.mark_written(batch.reports)
         if batch.events:

@@ -10,6 +10,7 @@ from typing import Unpack
 
 from msgspec import Struct, field
 
+from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.events.details import EventFields, parse_event_subject
 from edge.rate_limit import RateLimit
@@ -19,6 +20,8 @@ from hub.store.records import DeviceReportRow, WriteBatch
 
 BUFFERED_EVENTS_MAX = 2_000
 """Events buffered until the next flush; beyond this, the oldest are dropped."""
+BUFFERED_CALLS_MAX = 10_000
+"""Audit entries of about 1 kB that wait for the database; further ones are only counted."""
 REJECTION_RATE_LIMIT = RateLimit(burst=50.0, per_second=0.1)
 """The rate limit on events about rejected documents, applied to each reason separately."""
 
@@ -31,6 +34,8 @@ class WriteBuffer(Struct, kw_only=True):
     reports: dict[str, DeviceReportRow] = field(default_factory=dict)
     """The latest unwritten status report of each device, by device ID."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=BUFFERED_EVENTS_MAX))
+    calls: list[AuditItem] = field(default_factory=list)
+    """The audit entries of read-only calls that could not be written at once."""
     refusals: RateLimiter = field(default_factory=lambda: RateLimiter(REJECTION_RATE_LIMIT))
 
     def add_event(
@@ -52,7 +57,9 @@ class WriteBuffer(Struct, kw_only=True):
         """Return the pending database writes; device reports stay buffered until `mark_written`."""
         events = self.events
         self.events = deque(maxlen=BUFFERED_EVENTS_MAX)
-        return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
+        calls = tuple(self.calls)
+        self.calls.clear()
+        return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events), calls=calls)
 
     def mark_written(self, reports: Iterable[DeviceReportRow]) -> None:
         """Remove the written device reports from the buffer, unless a newer one has arrived."""
@@ -63,3 +70,11 @@ class WriteBuffer(Struct, kw_only=True):
     def requeue_events(self, events: Iterable[Event]) -> None:
         """Requeue events that could not be written."""
         self.events = deque([*events, *self.events], maxlen=BUFFERED_EVENTS_MAX)
+
+    def requeue_calls(self, calls: Iterable[AuditItem]) -> None:
+        """Queue audit entries that could not be written."""
+        for call in calls:
+            if len(self.calls) < BUFFERED_CALLS_MAX:
+                self.calls.append(call)
+            else:
+                self.counters["audit: not-stored"] += 1

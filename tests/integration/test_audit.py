@@ -51,8 +51,8 @@ def test_remote_calls_are_listed_without_their_arguments(lab):
         remote_access.fetch(url)
     lab.edgectl("logs", "web")
     lab.edgectl("node", "reboot", "n1", code=1)  # a lab's device has no updater
-    calls = [(e["type"], e["action"], e["subject"], e["node"]) for e in audit(lab)[-5:]]
-    actions = ("exec", "copy-in", "copy-out", "port-forward")
+    calls = [(e["type"], e["action"], e["subject"], e["node"]) for e in audit(lab)[-6:]]
+    actions = ("exec", "copy-in", "copy-out", "port-forward", "log")
     expected = [("verified", each, "web/web.1", "n1") for each in actions]
     assert calls == [*expected, ("verified", "reboot", "", "n1")]
     for (data,) in execute_sql(lab, "SELECT envelope FROM audit"):

@@ -143,6 +143,7 @@ def test_follows_logs(lab, page, path, link):
     expect(page.get_by_role("log")).to_contain_text(f"<b>after</b> {link}")
     page.get_by_role("button", name="Stop").click()
     expect_state(page, "stopped")
+    assert last_audit_entry(lab)[0] == ("logs" if link == "All logs n1" else "log")
 
 
 def test_restarts_a_replica(lab, page):

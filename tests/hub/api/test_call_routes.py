@@ -10,6 +10,7 @@ import pytest
 
 from edge import audit, documents
 from edge.documents import Session, schemas
+from edge.errors import StoreError
 from edge.mqtt.events import MqttMessage
 from edge.remote import frames
 from edge.remote.frames import RemoteCallFrame
@@ -134,9 +135,13 @@ async def logged_calls(ask):
 
 @pytest.mark.parametrize(
     ("action", "is_current", "is_logged"),
-    [("exec", True, True), ("log", True, False), ("log", False, True)],
+    [
+        *((action, True, True) for action in ("exec", "log", "logs", "journal")),
+        ("describe", True, False),
+        ("describe", False, True),
+    ],
 )
-async def test_logs_a_call_unless_the_device_checks_that_it_only_reads(
+async def test_logs_a_call_unless_the_device_checks_that_it_only_reads_status(
     writer, ask, action, is_current, is_logged
 ):
     offline_hub.report(writer, N1, seq=2, schemas=CURRENT_SCHEMAS if is_current else ("10",))
@@ -165,3 +170,20 @@ async def test_a_call_that_cannot_be_logged_is_not_forwarded(writer, ask, tmp_pa
         raw.execute("DROP TABLE audit")
     assert reason(await ask("POST", CALLS_PATH, HELLO, record=record())) == (503, "not-stored")
     assert writer.calls.to_devices.empty()
+
+
+@pytest.mark.parametrize("device_schemas", [CURRENT_SCHEMAS, ("10",)])
+async def test_a_log_read_is_forwarded_and_logged_later_if_writes_fail(
+    writer, ask, tmp_path, device_schemas
+):
+    offline_hub.report(writer, N1, seq=2, schemas=device_schemas)
+    with closing(sqlite3.connect(tmp_path / "hub.db")) as raw:
+        raw.execute("ALTER TABLE audit RENAME TO away")
+        assert (await ask("POST", CALLS_PATH, HELLO, record=record(action="log"))).status == 200
+        assert not writer.calls.to_devices.empty()
+        with pytest.raises(StoreError):
+            await writer.flush()
+        raw.execute("ALTER TABLE away RENAME TO audit")
+    for _ in range(2):
+        await writer.flush()
+        assert await logged_calls(ask) == [(OPERATOR.public, record(action="log"))]
