@@ -9,10 +9,10 @@ import asyncio
 import hashlib
 import math
 import mimetypes
-import re
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -26,6 +26,8 @@ from edge.web import pages as web
 from hub.api import polling, requests
 from hub.api.polling import LongPoller
 from hub.api.routes import Endpoint
+from hub.dashboard import console_links
+from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
 from hub.intake.work_queue import ChangeNotifier
@@ -40,8 +42,6 @@ CACHED_PAGES_MAX = 16
 """Maximum number of rendered pages in the cache. Opening one page can add three entries."""
 METRICS_PLACEHOLDER = "<!-- metrics -->"
 """Marks the place of the metrics section in a template."""
-CONSOLE_LINK = re.compile(r'<a class="button do" [^>]*>[^<]*</a>')
-"""Matches the `console_link` macro. All viewers share one rendering, but not all have a console."""
 NO_PROXY_BUFFERING_HEADERS = {"X-Accel-Buffering": "no"}
 """Stops a reverse proxy from buffering the event stream."""
 
@@ -117,10 +117,13 @@ class Dashboard:
         self._pages_snapshot: object = None
         """The snapshot from which the cached pages were rendered."""
 
-    def routes(self, guard: AuthDecorator) -> list[Route]:
-        """Return the dashboard's routes, with each page wrapped in the access check ``guard``."""
-        page = guard(self.page)
-        live = guard(self.stream_live_updates)
+    def routes(self, guard: AuthDecorator, may_act: ActionCheck | None = None) -> list[Route]:
+        """Return the dashboard's routes, with each page wrapped in the access check ``guard``.
+
+        Without ``may_act``, the pages have no console buttons.
+        """
+        page = guard(partial(self.page, may_act=may_act))
+        live = guard(partial(self.stream_live_updates, may_act=may_act))
         return [
             Route("/", page),
             *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
@@ -129,20 +132,22 @@ class Dashboard:
             Route(f"{web.STATIC_PREFIX}/{{name}}", self.serve_static_file),
         ]
 
-    async def page(self, request: Request) -> Response:
+    async def page(self, request: Request, may_act: ActionCheck | None = None) -> Response:
         """Respond with the rendered dashboard page for the request's URL."""
         path, query = _path_and_query(request)
         page = await self._cached_page(path, query)
         if page is None:
             raise _not_found(path)
-        html = page.page if _has_console(request) else CONSOLE_LINK.sub("", page.page)
+        html = _filter_buttons(page.page, request, may_act)
         if self._load_metrics and METRICS_PLACEHOLDER in html:
             operator = request.state.operator
             section = await self._load_metrics(path, query, self._pages_snapshot, operator)
             html = html.replace(METRICS_PLACEHOLDER, section)
         return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
-    async def stream_live_updates(self, request: Request) -> Response:
+    async def stream_live_updates(
+        self, request: Request, may_act: ActionCheck | None = None
+    ) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
         path, query = _path_and_query(request)
         path = path.removeprefix(web.LIVE_PREFIX)
@@ -153,8 +158,7 @@ class Dashboard:
         if page is None or page.status != HTTPStatus.OK:
             raise _not_found(path)
         events = self._live.subscribe(path, query, request.state.is_authorised)
-        if not _has_console(request):
-            events = _without_console_links(events)
+        events = _filter_event_buttons(events, request, may_act)
         headers = PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
         return StreamingResponse(events, media_type=SSE_MEDIA_TYPE, headers=headers)
 
@@ -183,17 +187,18 @@ class Dashboard:
         return page.parts if page and page.status == HTTPStatus.OK else {}
 
 
-def _has_console(request: Request) -> bool:
-    """Return False for share links and older versions of edgectl."""
-    return web.CONSOLE_HEADER in request.headers
+def _filter_buttons(html: str, request: Request, may_act: ActionCheck | None) -> str:
+    if web.CONSOLE_HEADER not in request.headers:  # an older edgectl has no console
+        return console_links.remove_unusable(html, "", None)
+    return console_links.remove_unusable(html, request.state.operator, may_act)
 
 
-async def _without_console_links(
-    events: AsyncGenerator[bytes, None],
+async def _filter_event_buttons(
+    events: AsyncGenerator[bytes, None], request: Request, may_act: ActionCheck | None
 ) -> AsyncGenerator[bytes, None]:
     async with aclosing(events):
         async for event in events:
-            yield CONSOLE_LINK.sub("", event.decode()).encode()
+            yield _filter_buttons(event.decode(), request, may_act).encode()
 
 
 def _path_and_query(request: Request) -> tuple[str, str]:

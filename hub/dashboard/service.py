@@ -5,7 +5,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from hub.api.routes import RATE_LIMIT, Api, ApiInfo
-from hub.dashboard import certificate
+from hub.dashboard import certificate, console_links
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
@@ -30,7 +30,7 @@ class DashboardService:
         self._dashboard = Dashboard(
             render_page, self._take_snapshot, api.poll, writer.clock, ChartLoader(writer).load
         )
-        api.app.router.routes += self._dashboard.routes(api.require_session)
+        api.app.router.routes += self._dashboard.routes(api.require_session, self._may_act)
 
     async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:
         """Serve the dashboard to guests with a share link, if configured, until cancelled."""
@@ -49,6 +49,9 @@ class DashboardService:
             if validity := certificate.installed_validity(settings.state):
                 self._writer.server_certificates["shared dashboard"] = validity
             await asyncio.sleep(certificate.RELOAD_INTERVAL)
+
+    def _may_act(self, key: str, action: str, target: str) -> bool:
+        return console_links.is_in_scope(key, action, target, self._writer.state.ledger)
 
     def _set_problem(self, problem: str) -> None:
         self._writer.dashboard_problem = problem

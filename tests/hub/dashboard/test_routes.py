@@ -18,6 +18,7 @@ from tests.support.operators import Operator
 
 INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 LINE = '<p id="line">{} {} {}</p>'
+BUTTON = '<a class="button do" href="/do?action=run&amp;target=a">Run</a>'
 
 
 class FakeSnapshot:
@@ -31,7 +32,7 @@ def render(path: str, query: str, snapshot: object, now: float) -> RenderedPage 
     """Render the path and query; n1 is the only device."""
     if path not in {"/", "/nodes/n1"}:
         return None
-    line = LINE.format(path, query, snapshot) + '<a class="button do" href="/do">Run</a>'
+    line = LINE.format(path, query, snapshot) + BUTTON
     return RenderedPage(page=f"<!doctype html>{now}{line}", parts={"line": line})
 
 
@@ -47,7 +48,7 @@ async def client(tmp_path: Path) -> AsyncIterator[Operator]:
             return FakeSnapshot()
 
         dashboard = Dashboard(render, take_snapshot, api.poll, writer.clock)
-        api.app.router.routes += dashboard.routes(api.require_session)
+        api.app.router.routes += dashboard.routes(api.require_session, lambda *_: True)
         operator = Operator(writer, api)
         await operator.log_in()
         yield operator

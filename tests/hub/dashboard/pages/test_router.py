@@ -6,10 +6,10 @@ import pytest
 
 from edge.model import Run
 from edge.model.jobs import JobStatus
+from hub.dashboard.console_links import CONSOLE_LINK
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import RenderedPage, render_page
-from hub.dashboard.routes import CONSOLE_LINK
 from tests.support import builders, corner_shops, rollout_hub
 from tests.support.corner_shops import NOW
 
