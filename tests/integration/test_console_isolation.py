@@ -125,7 +125,7 @@ def test_hub_gets_no_signature_and_no_log_line(chromium, signatures, monkeypatch
     with console.serving(lambda: hub) as server, chromium.new_context() as context:
         page = context.new_page()
         secret = server.auth.link
-        page.goto(server.login_link, wait_until="commit")
+        page.goto(server.current_login_link, wait_until="commit")
         expect(page).to_have_title("hub")
         typed = f"typed={DEVICES['n3'].id}"
         for query in (f"restart&target={DB}", f"approve&target=n3&{typed}", f"logs&target={DB}"):
@@ -165,7 +165,7 @@ def test_dashboard_link_does_not_log_in_to_the_console(chromium, signatures):
 def test_button_waits_for_a_second_of_focus(chromium, signatures):
     with console.serving(HostileHub) as server, chromium.new_context() as context:
         page = context.new_page()
-        page.goto(server.login_link, wait_until="commit")
+        page.goto(server.current_login_link, wait_until="commit")
         expect(page).to_have_title("hub")
         page.clock.install(time=0)
         page.clock.pause_at(3600)

@@ -1,13 +1,16 @@
 """The dashboard of a real hub over plain HTTP. test_browser.py uses a browser."""
 
+import json
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
 from urllib.error import HTTPError
-from urllib.request import HTTPCookieProcessor, build_opener
+from urllib.request import HTTPCookieProcessor, Request, build_opener
 
 import pytest
 
+from edge.ctl.lab import lab_dashboard
 from tests.support import fake_devices, hubs, programs
 
 
@@ -45,6 +48,23 @@ def test_login_link_works_once_and_sets_a_cookie(site):
                 build_opener().open(refused)
             caught.value.close()
         serving.terminate()
+
+
+@pytest.mark.long
+def test_a_labs_console_link_is_renewed_and_stays_out_of_its_log(site, tmp_path, monkeypatch):
+    monkeypatch.setenv("EDGE_HOME", str(site.home))
+    lab = SimpleNamespace(name="shop", folder=tmp_path, logs=tmp_path, pid_records_dir=tmp_path)
+    lab_dashboard.start(lab)
+    try:
+        dashboard_link = lab_dashboard.wait_for_login_link(lab)
+        for _ in range(2):
+            origin, secret = lab_dashboard.current_console_link(lab).split("/#")
+            login = Request(f"{origin}/enter/{secret}", b"", {"Origin": origin})  # noqa: S310
+            with build_opener().open(login) as reply:
+                assert json.load(reply)["next"] == dashboard_link
+            assert secret not in (tmp_path / "dashboard.log").read_text()
+    finally:
+        lab_dashboard.stop(lab)
 
 
 def test_wall_link_needs_the_dashboard_setting(site):

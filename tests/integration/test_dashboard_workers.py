@@ -47,7 +47,7 @@ def chromium(tmp_path_factory):
 def dashboard(chromium, hub):
     """Yield the proxy, and a page that is logged in to it."""
     with (
-        server.DashboardServer(0, lambda: hub, lambda _: None, None) as proxy,
+        server.DashboardServer(0, lambda: hub, None) as proxy,
         chromium.new_context(base_url=f"http://127.0.0.1:{proxy.server_port}") as context,
     ):
         threading.Thread(target=proxy.serve_forever, daemon=True).start()

@@ -14,7 +14,7 @@ def serving(pages: server.HubFactory) -> Iterator[ConsoleServer]:
     """Yield a console whose proxy gets its pages from ``pages``."""
     with (
         open_fleet() as fleet,
-        server.listen(0, pages, lambda _: None, None) as proxy,
+        server.listen(0, pages, None) as proxy,
         console_server.listen(None, fleet.reopen, proxy) as console,
     ):
         for local in (proxy, console):

@@ -5,8 +5,10 @@ import sys
 import threading
 import webbrowser
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
@@ -25,6 +27,13 @@ PAGES_BY_LINK_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
+class _ServerOptions(NamedTuple):
+    """The options of the proxy or of the console."""
+
+    port: int | None
+    link_file: Path | None
+
+
 @click.group(invoke_without_command=True)
 @click.option("--no-browser", is_flag=True, help="Print the link without opening it.")
 @click.option("--port", type=click.IntRange(1, 65535), help="Local port to use.")
@@ -38,6 +47,7 @@ DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
     type=click.Path(dir_okay=False, path_type=Path),
     help="Keep writing a fresh one-time login link to this file.",
 )
+@click.option("--console-link-file", type=click.Path(path_type=Path), hidden=True)  # for labs
 @click.option("--wall", "kind", flag_value="wall", help="Create a link for a wall display.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the share link (default: wall or phone).")
@@ -50,6 +60,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     port: int | None,
     console_port: int | None,
     link_file: Path | None,
+    console_link_file: Path | None,
     kind: str | None,
     name: str | None,
     lasts: float | None,
@@ -70,7 +81,8 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
         if kind:
             _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LINK_LIFETIMES[kind])
         else:
-            _serve(fleet, port, console_port, link_file, opens=not no_browser)
+            console_options = _ServerOptions(console_port, console_link_file)
+            _serve(fleet, _ServerOptions(port, link_file), console_options, opens=not no_browser)
 
 
 @dashboard.command("links")
@@ -105,36 +117,43 @@ def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: fl
 
 
 def _serve(
-    fleet: Fleet, port: int | None, console_port: int | None, link_file: Path | None, *, opens: bool
+    fleet: Fleet, proxy_options: _ServerOptions, console_options: _ServerOptions, *, opens: bool
 ) -> None:
     """Run the local proxy and the console, and open a browser if possible."""
     from edge.ctl.dashboard import console_server, server
 
-    if console_port and console_port in {port, server.DEFAULT_PORT}:
+    if console_options.port and console_options.port in {proxy_options.port, server.DEFAULT_PORT}:
         # A page of the hub that is still open there could read the console's token.
         raise click.UsageError(f"--console-port must differ from --port and {server.DEFAULT_PORT}")
-
-    def write_link(link: str) -> None:
-        if link_file is not None:
-            files.write(link_file, f"{link}\n".encode())
 
     _check_and_unlock(fleet)
     is_mac_desktop = sys.platform == "darwin" and "SSH_CONNECTION" not in os.environ
     opens = opens and (is_mac_desktop or any(os.environ.get(each) for each in DESKTOP_ENV_VARS))
     allowed_uid = os.getuid() if opens else None
-    proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
-    with proxy, console_server.listen(console_port, fleet.reopen, proxy) as console:
+    proxy = server.listen(proxy_options.port, fleet.new_hub_client, allowed_uid)
+    with proxy, console_server.listen(console_options.port, fleet.reopen, proxy) as console:
+        if console_options.link_file:  # first, because a lab waits only for the other file
+            console.auth.allowed_uid = allowed_uid  # a lab runs as root, but the browser does not
+            console.publish_links(partial(_write_link, console_options.link_file))
+        if proxy_options.link_file:
+            proxy.publish_links(partial(_write_link, proxy_options.link_file))
         threading.Thread(target=console.serve_forever, name="console", daemon=True).start()
         with suppress(KeyboardInterrupt):
-            if not (opens and webbrowser.open(console.login_link)):
+            if not (opens and webbrowser.open(console.current_login_link)):
                 proxy.auth.allowed_uid = None  # any user who reads the link here may use it
                 if sys.stderr.isatty() and not opens:  # a log's readers must not get to sign
                     console.auth.allowed_uid = None
                 terminal.print_data(proxy.current_login_link)
-                terminal.print_message(f"with the console (logs and actions): {console.login_link}")
+                if not console_options.link_file:
+                    link = console.current_login_link
+                    terminal.print_message(f"with the console (logs and actions): {link}")
             terminal.print_message("serving the dashboard; press Ctrl-C to stop")
             proxy.serve_forever()
         console.shutdown()
+
+
+def _write_link(path: Path, link: str) -> None:
+    files.write(path, f"{link}\n".encode())
 
 
 def _check_and_unlock(fleet: Fleet) -> None:

@@ -397,6 +397,9 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
     click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}{profile}")
     if link := lab_dashboard.current_login_link(spec):
         click.echo(f"dashboard  {link}  (one-time login; `lab status` shows a new link)")
+    # Only on a terminal, because the readers of a log must not be able to sign.
+    if sys.stdout.isatty() and (link := lab_dashboard.current_console_link(spec)):
+        click.echo(f"console    {link}  (the dashboard with logs and actions)")
     faults = fleet.active_faults()
     for machine_status in fleet.substrate.machine_statuses():
         machine = machine_status.machine

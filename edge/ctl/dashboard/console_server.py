@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from edge.ctl.dashboard import console_actions
-from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest
+from edge.ctl.dashboard.access_control import LOGIN_PATH
 from edge.ctl.dashboard.console_actions import Proposal
 from edge.ctl.dashboard.local_server import (
     HTML_CONTENT_TYPE,
@@ -111,7 +111,7 @@ class ConsoleServer(LocalServer):
         proxy.console = self
 
     @property
-    def login_link(self) -> str:
+    def current_login_link(self) -> str:
         return f"{self.origin}/#{self.auth.link}"
 
     def preview(self, page: PageStream, action: str, target: str) -> None:
@@ -201,21 +201,14 @@ class _ConsoleHandler(LocalHandler):
         if request is None:
             return
         is_own_page = request.headers.get("origin") == self.server.origin
-        if is_own_page and (token := self._log_in(request)):
+        is_login = is_own_page and request.path.startswith(LOGIN_PATH)
+        if is_login and (token := self.server.log_in(request)):
             proxy = self.server.proxy
             self._open_stream().send(token=token, next=proxy.current_login_link)
         elif is_own_page and self.server.auth.has_token(request):
             self._call(request.path)
         else:
             self._respond(HTTPStatus.FORBIDDEN, JSON_LINES, b"", (("Connection", "close"),))
-
-    def _log_in(self, request: BrowserRequest) -> str:
-        """Return a new token if the request has the login link's secret, else ""."""
-        if not request.path.startswith(LOGIN_PATH):
-            return ""
-        token = new_secret()
-        with self.server.lock:
-            return token if self.server.auth.log_in(request, token, new_secret()) else ""
 
     def _call(self, path: str) -> None:
         query = dict(parse_qsl(self.path.partition("?")[2]))

@@ -5,7 +5,8 @@ import os
 import secrets
 import subprocess
 import sys
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -51,7 +52,7 @@ The browser keeps the worker if that check fails, so it needs no login.
 Headers = Iterable[tuple[str, str]]
 
 
-class LocalServer(ThreadingHTTPServer):
+class LocalServer(ThreadingHTTPServer, ABC):
     """The base of the dashboard proxy and the console, each with its own login state."""
 
     daemon_threads = True
@@ -65,10 +66,30 @@ class LocalServer(ThreadingHTTPServer):
         self.auth = DashboardAuth(link=new_secret(), allowed_uid=allowed_uid)
         self.lock = Lock()
         self.connection_slots = BoundedSemaphore(CONNECTIONS_MAX)
+        self._on_link: Callable[[str], None] = lambda _: None
 
     @property
     def origin(self) -> str:
         return f"http://{LISTEN_HOST}:{self.server_port}"
+
+    @property
+    @abstractmethod
+    def current_login_link(self) -> str:
+        """Return the one-time login link that has not been used yet."""
+
+    def publish_links(self, on_link: Callable[[str], None]) -> None:
+        """Call ``on_link`` with the current login link, and with each later one."""
+        self._on_link = on_link
+        on_link(self.current_login_link)
+
+    def log_in(self, request: BrowserRequest) -> str:
+        """Return a new session's cookie or token if the request has the login link, else ""."""
+        session = new_secret()
+        with self.lock:
+            if not self.auth.log_in(request, session, new_secret()):
+                return ""
+            self._on_link(self.current_login_link)
+        return session
 
     def handle_error(self, request: object, client_address: object) -> None:
         """Ignore errors: browsers close connections all the time."""

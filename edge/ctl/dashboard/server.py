@@ -18,7 +18,6 @@ from edge.ctl.dashboard.local_server import (
     LOGIN_HINT_HTML,
     LocalHandler,
     LocalServer,
-    new_secret,
 )
 from edge.ctl.hub.api import HubClient
 from edge.errors import ConfigError, EdgeError, RequestError
@@ -29,12 +28,12 @@ DEFAULT_PORT = 8440
 ERROR_PAGE_RELOAD_SECONDS = 5
 """Seconds until a page reloads itself after the hub did not respond."""
 CONSOLE_HINT_HTML = (
-    "Run <code>edgectl dashboard</code>, and open its console link. "
+    "Run <code>edgectl dashboard</code>, or <code>edgectl lab status</code> for a lab, "
+    "and open its console link. "
     "Through an SSH tunnel, also forward the port that you choose with <code>--console-port</code>."
 )
 
 HubFactory = Callable[[], HubClient]
-LinkCallback = Callable[[str], None]
 
 
 class DashboardServer(LocalServer):
@@ -43,42 +42,26 @@ class DashboardServer(LocalServer):
     console: LocalServer | None = None
     """The server to which the pages' action links lead."""
 
-    def __init__(
-        self, port: int, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
-    ) -> None:
+    def __init__(self, port: int, hub: HubFactory, allowed_uid: int | None) -> None:
         """Listen on ``port`` of 127.0.0.1.
 
-        ``hub`` opens a connection to the hub. ``on_link`` is called with each new login link.
+        ``hub`` opens a connection to the hub.
         ``allowed_uid`` is the only local user who may log in, or None for any user.
         """
         super().__init__(port, _ProxyHandler, allowed_uid)
         self.hub = hub
-        self._on_link = on_link
-        on_link(self.current_login_link)
 
     @property
     def current_login_link(self) -> str:
-        """Return the current one-time login link."""
         return f"{self.origin}{LOGIN_PATH}{self.auth.link}"
 
-    def log_in(self, request: BrowserRequest) -> str:
-        """Return a new session cookie if the request has the login link, else ""."""
-        cookie = new_secret()
-        with self.lock:
-            is_valid = self.auth.log_in(request, cookie, new_secret())
-            if is_valid:
-                self._on_link(self.current_login_link)
-        return cookie if is_valid else ""
 
-
-def listen(
-    port: int | None, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
-) -> DashboardServer:
+def listen(port: int | None, hub: HubFactory, allowed_uid: int | None) -> DashboardServer:
     """Open the dashboard proxy on ``port``; without one, try 8440 and then any free port."""
     candidates = (DEFAULT_PORT, 0) if port is None else (port,)
     for candidate in candidates:
         try:
-            return DashboardServer(candidate, hub, on_link, allowed_uid)
+            return DashboardServer(candidate, hub, allowed_uid)
         except OSError as error:
             problem = f"cannot listen on {LISTEN_HOST}, port {candidate}: {error.strerror}"
     raise ConfigError(f"{problem}; choose another with --port")

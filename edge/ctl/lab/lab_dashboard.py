@@ -24,9 +24,14 @@ def start(lab: LabLayout) -> None:
     if processes.load_process_record(_pid_file(lab)) is not None:
         return
     files.remove(_link_file(lab))
-    arguments = ("--context", lab.name, "dashboard", "--no-browser")
+    files.remove(_console_link_file(lab))
+    arguments = (
+        *("--context", lab.name, "dashboard", "--no-browser"),
+        *("--console-link-file", str(_console_link_file(lab))),
+        *("--link-file", str(_link_file(lab))),
+    )
     process = processes.start_detached(
-        (sys.executable, "-Pm", "edge.ctl.main", *arguments, "--link-file", str(_link_file(lab))),
+        (sys.executable, "-Pm", "edge.ctl.main", *arguments),
         environ={
             "EDGE_HOME": str(contexts.home_folder().absolute()),
             "HOME": os.environ.get("HOME", "/"),
@@ -49,9 +54,18 @@ def wait_for_login_link(lab: LabLayout) -> str:
 
 def current_login_link(lab: LabLayout) -> str:
     """Return an unused login link, or "" if the server is not running."""
+    return _read_link(lab, _link_file(lab))
+
+
+def current_console_link(lab: LabLayout) -> str:
+    """Return a link that also logs in to the console, and so lets any local user sign."""
+    return _read_link(lab, _console_link_file(lab))
+
+
+def _read_link(lab: LabLayout, path: Path) -> str:
     if processes.load_process_record(_pid_file(lab)) is None:
         return ""
-    return (files.read(_link_file(lab), at_most=MAX_LOGIN_LINK_BYTES) or b"").decode().strip()
+    return (files.read(path, at_most=MAX_LOGIN_LINK_BYTES) or b"").decode().strip()
 
 
 def stop(lab: LabLayout) -> None:
@@ -70,6 +84,10 @@ def _pid_file(lab: LabLayout) -> Path:
 
 def _link_file(lab: LabLayout) -> Path:
     return lab.folder / "dashboard.link"
+
+
+def _console_link_file(lab: LabLayout) -> Path:
+    return lab.folder / "console.link"
 
 
 def _log_file(lab: LabLayout) -> Path:

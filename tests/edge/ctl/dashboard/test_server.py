@@ -76,7 +76,8 @@ class Browser:
 def serving(hub: FakeHub, **more: Any) -> Iterator[tuple[DashboardServer, Browser]]:
     """Yield a proxy and a browser without a cookie; check the last reported link."""
     links: list[str] = []
-    proxy = server.listen(more.pop("port", 0), lambda: hub, links.append, None)
+    proxy = server.listen(more.pop("port", 0), lambda: hub, None)
+    proxy.publish_links(links.append)
     thread = threading.Thread(target=proxy.serve_forever, kwargs={"poll_interval": 0.01})
     browser = Browser(proxy)
     with proxy:
@@ -187,7 +188,7 @@ def test_without_proc_another_user_can_use_neither_link_nor_cookie(
 def test_does_not_listen_without_proc_and_lsof(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_server, "LSOF", local_server.PROC_NET_TCP)
     with pytest.raises(ConfigError):
-        server.listen(0, FakeHub, print, None)
+        server.listen(0, FakeHub, None)
 
 
 @pytest.mark.parametrize("has_proc", [True, False])
