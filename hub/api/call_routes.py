@@ -5,7 +5,7 @@ Both are plain HTTPS requests, so a remote call works through any proxy that `ed
 """
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 
 import msgspec
@@ -18,6 +18,7 @@ from edge.api.calls import Inbound, Outbound, Passed
 from edge.async_events import wait_for_event
 from edge.errors import RequestError, StoreError, WireError
 from edge.names import Counter
+from edge.rate_limit import RateLimit
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
 from hub.api import requests
@@ -25,7 +26,7 @@ from hub.api.openapi import LONG_POLL_LIMIT_TEXT, Route, query_param
 from hub.api.permissions import Access
 from hub.api.polling import LongPoller
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
-from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
+from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.keys import readers
 from hub.store.records import WriteBatch
@@ -36,6 +37,8 @@ REMOTE_CALL_MIN_SCHEMA = 5
 """The oldest protocol schema version in which devices support remote calls (exec, logs, cp)."""
 AUDIT_CHECK_MIN_SCHEMA = 11
 """The oldest schema version in which devices compare a command with its audit record."""
+REPEATED_READ_LIMIT = RateLimit(burst=10.0, per_second=1 / 600)
+"""Limits identical audit entries: `logs --follow` retries every 5 s until there is a container."""
 DEVICE_ONLINE_CHECK_INTERVAL = 1.0
 """Seconds between checks that the device is still connected, while a remote call waits."""
 
@@ -47,6 +50,7 @@ class RemoteCallRoutes:
     writer: StateWriter
     poll: LongPoller
     bodies: ResourceQuota
+    log_reads: RateLimiter = field(default_factory=lambda: RateLimiter(REPEATED_READ_LIMIT))
 
     @Route(
         "POST /v1/nodes/{name}/calls",
@@ -149,7 +153,7 @@ class RemoteCallRoutes:
             latest = state.reports.get(state.ledger.names[node])
             if latest and latest.schema >= AUDIT_CHECK_MIN_SCHEMA:
                 digest = audit.call_digest(operator_key, record.action, record.target)
-        if not (record and digest and record.action in audit.STATUS_CALLS):
+        if not (record and digest) or self._needs_entry(record, operator_key):
             item = AuditItem(
                 at=self.writer.clock(),
                 stream=f"call/{node}",
@@ -164,6 +168,15 @@ class RemoteCallRoutes:
                     raise
                 self.writer.backlog.requeue_calls((item,))
         return msgspec.structs.replace(hello, content=hello.content + digest)
+
+    def _needs_entry(self, record: audit.AuditRecord, operator_key: str) -> bool:
+        """Return whether to log a call whose record the device will check."""
+        if record.action not in audit.READ_ONLY_CALLS:
+            return True
+        if record.action in audit.STATUS_CALLS:
+            return False
+        read = f"{operator_key} {record.node} {record.action} {record.target}"
+        return self.log_reads.take(read, self.writer.clock())
 
 
 def _verify_record(signed: str, operator_key: str) -> audit.AuditRecord:

@@ -187,3 +187,14 @@ async def test_a_log_read_is_forwarded_and_logged_later_if_writes_fail(
     for _ in range(2):
         await writer.flush()
         assert await logged_calls(ask) == [(OPERATOR.public, record(action="log"))]
+
+
+async def test_only_repeated_reads_of_one_log_are_left_out(writer, ask):
+    calls = [("log", "web/a.1"), ("exec", "web/a.1")] * 11 + [("log", "web/b.1")]
+    for number, (action, target) in enumerate(calls):
+        call = number.to_bytes(len(CALL))
+        signed = record(action=action, target=target, call=call.hex())
+        hello = call + HELLO.removeprefix(CALL)
+        assert (await ask("POST", CALLS_PATH, hello, record=signed)).status == 200
+        writer.calls.to_devices.get_nowait()
+    assert len(await logged_calls(ask)) == len(calls) - 1
