@@ -324,7 +324,7 @@ EXHAUSTIVE_PARTS = {
     "console": Part(
         6,
         "the browser console: every action, and its isolation from the hub",
-        integration("console console_isolation"),
+        integration("console console_isolation dashboard"),
         ("edge/ctl/dashboard", "edge/ctl/actions", "edge/web", "hub/dashboard"),
     ),
     "operator": Part(
