@@ -23,6 +23,7 @@ from edge.ctl.deploy.loading.request import resolve_request
 from edge.ctl.deploy.planning import planner
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.output import tables
@@ -264,9 +265,13 @@ def _submit_and_report(fleet: Fleet, documents: Sequence[Document]) -> None:
     devices = (each.device for each in documents if isinstance(each, Node))
     scopes_before = {device: trust.approvers(fleet.ledger, device) for device in devices}
     submission.submit_without_duplicates(fleet, documents)
-    for device, scopes in scopes_before.items():
-        if trust.approvers(fleet.ledger, device) - scopes:
-            fleet.ui.print_message(f"approved {names[device]} ({device})")
+    approvals = [
+        f"approved {names[device]} ({device})"
+        for device, scopes in scopes_before.items()
+        if trust.approvers(fleet.ledger, device) - scopes
+    ]
+    for line in approval.summarise_approvals(approvals, approvals):
+        fleet.ui.print_message(line)
     recipients: dict[str, set[str]] = {}
     for secret in _device_secrets(documents):
         recipients.setdefault(secret.name, set()).add(names[secret.recipient])

@@ -184,8 +184,12 @@ class ImageBuilder(LocalImages):
             mismatch = f"it is for {available}, and the devices are {', '.join(wanted)}"
             advice = f"build it with --platform linux/{wanted[0]}, or use `build`"
             raise ImageError(f"cannot use {name}: {mismatch}; {advice}")
-        self._fleet.ui.print_message(f"{name}: using the image in the local {kind}")
-        return tuple(each for each in variants if each in selected or not wanted)
+        used = tuple(each for each in variants if each in selected or not wanted)
+        before = self._fleet.ledger.deployments.get(self._manifest.name)
+        deployed = hub_images.stored_platforms(before.workloads if before else ())
+        if self._fleet.is_verbose or any(each.image_id not in deployed for each in used):
+            self._fleet.ui.print_message(f"{name}: using the image in the local {kind}")
+        return used
 
     def _add(self, image: LocalImage) -> PlatformImage:
         self.local_images[image.index.image_id] = image

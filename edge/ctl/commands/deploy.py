@@ -24,6 +24,8 @@ from edge.ctl.output import terminal
 
 if TYPE_CHECKING:
     from edge.ctl.compose.selection import ComposeOptions
+    from edge.ctl.deploy.previews.prepared import PreparedDeploy
+    from edge.ctl.fleet.fleet import Fleet
 
 
 @click.command()
@@ -108,15 +110,13 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
             *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
         )
         from edge.ctl.commands.shared import confirmation
-        from edge.ctl.deploy import pipeline, submission
-        from edge.ctl.deploy.loading import deployed_reading
+        from edge.ctl.deploy import submission
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
-        parsed = input_files.load(file, deployed_reading.with_lookup(fleet, compose))
-        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_yes=is_yes)
+        draft = _prepare(fleet, file, compose, is_yes=is_yes)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 
@@ -131,12 +131,39 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         confirmation.confirm_deploy(draft, is_yes=is_yes, is_shown=is_verbose)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
-        status = submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
+        status = submission.wait_for_deploy(
+            fleet, draft, timeout, allow_unplaced=allow_unplaced, explained=draft.plan.unplaced
+        )
     if opts.is_json:
         from edge.ctl.output import tables
 
         rows = [tables.replica_to_json(row) for row in status.replicas]
         opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
+
+
+def _prepare(
+    fleet: "Fleet", file: Path, compose: "ComposeOptions", *, is_yes: bool
+) -> "PreparedDeploy":
+    """Plan a file's deploy and print its notices. The notes on an unchanged one take one line."""
+    from edge.ctl.deploy import pipeline
+    from edge.ctl.deploy.loading import deployed_reading, manifests
+
+    parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
+    notes = []
+    for notice in parsed.notices:
+        if fleet.is_verbose or notice.startswith("warning:"):
+            terminal.print_message(notice)
+        else:
+            notes.append(notice)
+    try:
+        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_yes=is_yes)
+        if len(notes) > 1 and not draft.plan.is_new_version:
+            # They are still counted, because an ignored edit may be why nothing has changed.
+            notes = [f"{parsed.file}: {len(notes)} notes; --verbose shows them"]
+    finally:  # a note may explain an error
+        for note in notes:
+            terminal.print_message(note)
+    return draft
 
 
 @click.command()

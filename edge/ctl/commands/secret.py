@@ -9,6 +9,7 @@ import click
 
 from edge import rotation_status, secret_values
 from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
@@ -437,7 +438,7 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
     """Submit encrypted secrets to the hub and print notices; return how many were submitted."""
     if result.documents:
         fleet.submit(*result.documents)
-    for note in result.notes:
+    for note in approval.summarise_approvals(result.notes, result.approval_notes):
         terminal.print_message(note)
     for title, command in targets.describe_missing(result.missing).items():
         terminal.print_message(f"secret {title} was never set; run `{command}`")

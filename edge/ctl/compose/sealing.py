@@ -97,7 +97,7 @@ def move_credentials_to_secrets(
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.target, entry.text):
             advice = "if the value is secret, list it under `secret` in the top-level `x-edge`"
-            notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
+            notice = f"warning: {entry.target} stays {PLAINTEXT_RISK}; {advice}"
             own.append(Notice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]

@@ -1,6 +1,6 @@
 """The last step of a deploy: upload its images, then sign and submit its documents."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
@@ -79,9 +79,17 @@ def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
 
 
 def wait_for_deploy(
-    fleet: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
+    fleet: Fleet,
+    draft: PreparedDeploy,
+    timeout: float | None,
+    *,
+    allow_unplaced: bool,
+    explained: Collection[str] = (),
 ) -> Status:
-    """Wait until a submitted deploy has succeeded; raise on any other outcome."""
+    """Wait until a submitted deploy has succeeded; raise on any other outcome.
+
+    ``explained`` has the scheduling problems that the command has already printed.
+    """
     from edge.ctl.waiting import deploy, watch  # imported while the devices are at work
 
     steps = deploy.deploy_steps(
@@ -90,5 +98,6 @@ def wait_for_deploy(
         is_compose=draft.is_compose,
         is_new=draft.plan.is_new_version,
         before=draft.before,
+        explained=explained,
     )
     return watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)

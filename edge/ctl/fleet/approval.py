@@ -11,7 +11,7 @@ operator's signed approval (a `node` document). A device is approved in bulk onl
 Any other device is reported with the reason, for an operator to approve by name.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -36,6 +36,8 @@ LABEL_VALUE_RULE = (
 RESERVED_LABEL_PROBLEM = (
     f"{APPROVAL_LABEL} is reserved; approve devices with `edgectl node approve`"
 )
+
+MAX_APPROVALS_SHOWN = 3
 
 
 class EnrolledDevice(msgspec.Struct, frozen=True, kw_only=True):
@@ -205,3 +207,14 @@ def _device(ledger: Ledger, enrolled: Enrolled) -> EnrolledDevice:
     node = ledger.nodes.get(enrolled.member.device)
     source: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
     return EnrolledDevice(enrolled=enrolled, site=source.site, labels=source.labels, node=node)
+
+
+def summarise_approvals(notes: Sequence[str], approvals: Sequence[str]) -> tuple[str, ...]:
+    """Return the notes, with a count instead of most of the ``approvals`` among them."""
+    omitted = set(approvals[MAX_APPROVALS_SHOWN:]).difference(approvals[:MAX_APPROVALS_SHOWN])
+    if len(omitted) <= 1:
+        return tuple(notes)
+    kept = [each for each in notes if each not in omitted]
+    count = f"approved {len(omitted)} more devices; see `edgectl get nodes`"
+    kept.insert(kept.index(approvals[MAX_APPROVALS_SHOWN - 1]) + 1, count)
+    return tuple(kept)

@@ -14,13 +14,13 @@ MAX_STATUS_INTERVAL = 300.0
 class BriefLog(Struct):
     """Selects the lines for one rollout in progress. The caller prints only the new ones."""
 
-    _status: str = ""
+    _statuses: tuple[str, ...] = ()
     _status_due: float = FIRST_STATUS_AFTER
 
     def current_lines(self, rollout: RolloutView, elapsed: float) -> list[str]:
         """Leave out the reason for a failure, which the command's error gives."""
         if elapsed >= self._status_due:
-            self._status = rollout_text.format_status(rollout)
+            self._statuses += (rollout_text.format_status(rollout, self._statuses),)
             self._status_due = elapsed + min(elapsed, MAX_STATUS_INTERVAL)
         lines = []
         if rollout.strategy and rollout.phase not in outcome.FINISHED_PHASES:
@@ -29,4 +29,4 @@ class BriefLog(Struct):
                 lines.append(rollout_text.phase_reason(rollout))
         lines += rollout_text.blocked_devices_hint(rollout)
         lines += rollout_text.offline_devices_hint(rollout)
-        return [line for line in (*lines, self._status) if line]
+        return [line for line in (*lines, *self._statuses[-1:]) if line]

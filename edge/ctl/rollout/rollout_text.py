@@ -8,7 +8,7 @@ replicas in the same state share a line.
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -159,7 +159,20 @@ def format_replicas(rollout: RolloutView, *, is_log: bool = False) -> tuple[str,
     shown = [unit for rank, unit in ranked if rank in ranks.values()]
     if _has_many_sites(shown):
         return _format_by_state(rollout, shown, is_log=is_log)
+    if is_log:
+        shown = list(_without_repeated_reasons(shown))
     return tuple(f"{_label(each)}: {_describe_state(rollout, each)}" for each in shown)
+
+
+def _without_repeated_reasons(
+    replicas: Iterable[RolloutReplicaView],
+) -> Iterator[RolloutReplicaView]:
+    """Replace each reason that an earlier replica has too with a reference to that replica."""
+    first_by_reason: dict[str, RolloutReplicaView] = {}
+    for replica in replicas:
+        first = first_by_reason.setdefault(replica.reason, replica)
+        is_repeated = replica.reason and first is not replica and not first.healthy
+        yield replace(replica, reason=f"same as {_label(first)}") if is_repeated else replica
 
 
 def _has_many_sites(replicas: Iterable[RolloutReplicaView]) -> bool:
@@ -205,8 +218,11 @@ def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     return (*hints, *format_waves(rollout), *format_replicas(rollout, is_log=is_log))
 
 
-def format_status(rollout: RolloutView) -> str:
-    """Return one line with the number of finished replicas, and the first that are updating."""
+def format_status(rollout: RolloutView, earlier: Collection[str] = ()) -> str:
+    """Return one line with the number of finished replicas, and the first that are updating.
+
+    A reason that one of the ``earlier`` lines gave is left out.
+    """
     states = [(_replica_state(rollout, each), each) for each in rollout.units]
     busy = [unit for state, unit in states if state in {"updating", "back"}]
     if not busy:
@@ -214,7 +230,11 @@ def format_status(rollout: RolloutView) -> str:
     # A replica that waits usually waits for one of the others.
     busy.sort(key=lambda e: (e.healthy, e.state == "waiting", not e.reason, e.slot))
     # If a container does not recover, its reason is in the command's error.
-    shown = (replace(e, reason="") if e.state in STARTED_STATES else e for e in busy)
+    printed = "\n".join(earlier)
+    shown = _without_repeated_reasons(
+        replace(e, reason="") if e.state in STARTED_STATES or f"({e.reason})" in printed else e
+        for e in busy
+    )
     details = (f"{_label(each)}: {_describe_state(rollout, each)}" for each in shown)
     done = sum(state == "proved" for state, _ in states)
     return f"{done} of {len(states)} done; {join_truncated(details, STATUS_REPLICAS_SHOWN, '; ')}"

@@ -172,11 +172,16 @@ class Scheduling(RevisionStep, kw_only=True):
     """Every replica has a device."""
 
     allow_unplaced: bool
+    explained: Collection[str] = ()
+    """The problems that the deploy's preview has shown, and that the error only refers to."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         status = rows.status
         if status.unplaced and not self.allow_unplaced:
             why = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
+            if all(each.problem in self.explained for each in status.unplaced):
+                names = join_truncated(each.slot or each.workload for each in status.unplaced)
+                why = f"no device for {names}; fix the cause shown above, or pass --allow-unplaced"
             return Progress("failed", f"cannot schedule all of {status.name}: {why}")
         runs_nowhere = status.unplaced and not any(e.node and e.wanted for e in status.replicas)
         return Progress("done", notices=[OFFLINE_HINT] if runs_nowhere else [])
@@ -291,19 +296,20 @@ class Deletion(Operation[Status], kw_only=True):
         return f"the deletion of {self.name}"
 
 
-def deploy_steps(
+def deploy_steps(  # noqa: PLR0913 - three are flags
     deployment: Deployment,
     *,
     allow_unplaced: bool = False,
     is_compose: bool = False,
     is_new: bool = False,
     before: Deployment | None = None,
+    explained: Collection[str] = (),
 ) -> list[RevisionStep]:
     """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
     tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
     steps = [
         Update(deployment=deployment, tracker=tracker, allow_unplaced=allow_unplaced),
-        Scheduling(deployment=deployment, allow_unplaced=allow_unplaced),
+        Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]
     is_handover = before is not None and before.scope != deployment.scope
     if (is_compose or is_handover) and secret_rotation.services_with_secrets(deployment):

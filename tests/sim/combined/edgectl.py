@@ -16,6 +16,7 @@ from queue import SimpleQueue
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from edge.api.hub import HubStorage
 from edge.ctl import health_rows, main
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import credentials, trust_store
@@ -29,6 +30,7 @@ from edge.manifest.references import Reference
 from edge.model import Image
 from edge.sim import fleet
 from edge.sim.simulation import Simulation
+from hub.api import routes
 from hub.api.polling import LONG_POLL_REFRESH_INTERVAL
 from tests.sim.combined.hub_api import HUB_URL, SimApi
 
@@ -192,6 +194,7 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
             (sys, "stdin", io.StringIO()),
             (socket, "getaddrinfo", _refuse_network),
             (health_rows, "_broker_problem", lambda _: ""),
+            (routes, "read_storage_status", lambda *_: HubStorage()),  # the hub has no disk
             (Fleet, "_new_connection", lambda *_: _SimConnection(simulation, api)),
             (ImageResolver, "open_lookup", lambda *_: closing(_SimRegistry())),
         ):

@@ -53,7 +53,8 @@ def _device(mount: ComposeMount, source: str) -> Iterator[Translation]:
     yield ManifestField.list_item("devices", name, mount.at)
     if mount.is_read_only:
         advice = f'to prevent writes, write devices: ["{source}:{mount.target}:r"]'
-        yield Notice(f"a read-only mount of {source} can still be written to; {advice}", mount.at)
+        problem = f"a read-only mount of {source} can still be written to"
+        yield Notice(f"warning: {problem}; {advice}", mount.at)
 
 
 def bind_mount(mount: ComposeMount, path: str, *, is_created: bool) -> Iterator[Translation]:

@@ -26,6 +26,7 @@ def format_update(plan: DeployPlan) -> str:
 
 def format_notes(plan: DeployPlan) -> list[str]:
     """Return the lines of a deploy that asks nothing. They have no values, as CI stores them."""
+    plan = replace(plan, unplaced=plan.unplaced_summary)
     plan = by_site.summarise(_without_known_notes(plan))
     sections = names_by_reason((each.name, _describe_change(each)) for each in plan.parts)
     changes = "; ".join(f"{change} {join_truncated(names)}" for change, names in sections.items())

@@ -86,7 +86,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
 def _known_notes(
     fleet: Fleet, request: DeployRequest, planned: PlannedRevision, inputs: ImpactInput
 ) -> frozenset[str]:
-    """Return the notes of the running revision, except those on security and blocked calls."""
+    """Return the notes of the running revision."""
     running = planned.running
     if running is None or fleet.snapshot.deployment(running.name) is None:  # new or unverified
         return frozenset()
@@ -107,8 +107,9 @@ def _known_notes(
     plan = replace(plan, prospects=prediction.describe_failover(failover))
     plan = _add_replication(fleet, plan, replace(inputs, after=running))
     plan = _add_client_advice(fleet, request, plan, [*prediction.movable_lan_workloads(failover)])
-    closed = network_policy.closed_function_notes(running)
-    return frozenset((*plan.notes, *plan.call_notes, *closed, *(e.text for e in plan.prospects)))
+    deployments = {**fleet.snapshot.deployments(), running.name: running}
+    policy = network_policy.policy_notes(deployments, deployments, running.name)
+    return frozenset((*plan.notes, *plan.call_notes, *policy, *(e.text for e in plan.prospects)))
 
 
 def _add_replication(

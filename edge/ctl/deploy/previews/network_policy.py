@@ -30,14 +30,18 @@ CONNECTION_MESSAGES: Mapping[ReplicaChangeKind, str] = {
 def add_policy_changes(plan: DeployPlan, before: Deployments, deployment: Deployment) -> DeployPlan:
     """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
-    name = deployment.name
-    notes = (
+    calls = diff_connections(before, after, deployment.name)
+    return replace(plan, calls=calls, call_notes=policy_notes(before, after, deployment.name))
+
+
+def policy_notes(before: Deployments, after: Deployments, name: str) -> tuple[str, ...]:
+    """Return the notes on the blocked calls, functions and log access of deployment ``name``."""
+    return (
         *network_policy_messages(after, name),
-        *_function_notes(before.get(name), deployment),
+        *_function_notes(before.get(name), after[name]),
         *log_access.format_changes(before, after, name),
         *log_access.format_denials(after, name),
     )
-    return replace(plan, calls=diff_connections(before, after, name), call_notes=notes)
 
 
 def diff_connections(
@@ -128,12 +132,6 @@ def _compared(
     for kind, ports in parts.items():
         if ports:
             yield kind, tuple(ports)
-
-
-def closed_function_notes(deployment: Deployment) -> Iterator[str]:
-    """Yield the notes on the functions that the LAN cannot reach."""
-    closed = tuple(each for each in deployment.workloads if not http_trigger_host_ports(each))
-    return _function_notes(None, replace(deployment, workloads=closed))
 
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:

@@ -17,6 +17,7 @@ from edge import manifest, placement, replicated_data, revision_diff
 from edge.ctl.compose import privileges
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover.prediction import Prediction
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.documents import Deployment
 from edge.model import Workload
@@ -27,7 +28,6 @@ from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
 from edge.text_utils import names_by_reason
 
-MAX_APPROVALS_SHOWN = 3
 NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
 ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
@@ -130,13 +130,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def brief_secrets(self) -> tuple[str, ...]:
         """Return `secrets`, with most of a large number of approvals only counted."""
-        omitted = set(self.approvals[MAX_APPROVALS_SHOWN:])
-        if len(omitted) <= 1:
-            return self.secrets
-        notes = [each for each in self.secrets if each not in omitted]
-        count = f"approved {len(omitted)} more devices; see `edgectl get nodes`"
-        notes.insert(notes.index(self.approvals[MAX_APPROVALS_SHOWN - 1]) + 1, count)
-        return tuple(notes)
+        return approval.summarise_approvals(self.secrets, self.approvals)
 
 
 def make_deploy_plan(

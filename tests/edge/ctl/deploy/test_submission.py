@@ -7,6 +7,7 @@ import click
 import msgspec
 import pytest
 
+from edge.ctl.commands import secret
 from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.previews.plan import NetworkPolicyChange
@@ -108,7 +109,10 @@ def test_does_not_ask_with_yes_or_without_changes(answer, capsys):
 
 def test_prints_warnings_and_failover_without_a_terminal(capsys):
     weak = a.workload("web", security=Security(seccomp=False))
-    notes = {"unplaced": ("cannot place web/web.2",), "prospects": (Prediction("web: stays"),)}
+    notes = {
+        "unplaced_summary": ("cannot place web/web.2",),
+        "prospects": (Prediction("web: stays"),),
+    }
     confirmation.confirm_deploy(draft(version(2, weak), **notes), is_yes=False)
     assert capsys.readouterr().err.splitlines() == [
         "web: changes env, security of web",
@@ -151,6 +155,12 @@ def test_the_approvals_of_a_large_fleet_are_counted():
     lines = draft(approvals=approvals, secrets=(*approvals, "sealed")).plan.brief_secrets
     assert (len(lines), lines[-1]) == (5, "sealed")
     assert "1997" in lines[-2]
+
+
+def test_secret_commands_count_the_approvals_too(capsys):
+    approvals = [f"approved n{number}" for number in range(2000)]
+    secret.submit_secrets(None, SecretChanges(notes=approvals, approval_notes=approvals))
+    assert len(capsys.readouterr().err.splitlines()) == 4
 
 
 def test_undo_always_shows_its_plan(capsys):

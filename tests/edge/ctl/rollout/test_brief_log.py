@@ -1,5 +1,6 @@
 """The progress of a deploy in a pipe."""
 
+from edge.ctl.rollout import rollout_text
 from edge.ctl.rollout.brief_log import FIRST_STATUS_AFTER, BriefLog
 from tests.support.rollout_samples import rollout_view, unit
 
@@ -24,3 +25,18 @@ def test_ten_minutes_of_changes_take_few_lines():
 
 def test_a_rollout_that_waits_gives_its_reason_at_once():
     assert "n1 is offline" in BriefLog().current_lines(rollout_view(reason="n1 is offline"), 0)
+
+
+def stuck(count):
+    fields = {"wanted": 2, "version": 2, "state": "pulling", "healthy": False}
+    return rollout_view(*(unit(n, reason="rate limit", **fields) for n in range(1, count + 1)))
+
+
+def test_the_reason_for_slow_pulls_appears_once():
+    log = BriefLog()
+    lines = {e for minute in range(1, 6) for e in log.current_lines(stuck(7 - minute), 60 * minute)}
+    assert str(lines).count("rate limit") == 1
+
+
+def test_the_lines_for_a_timeout_give_a_shared_reason_once():
+    assert str(rollout_text.progress_log_lines(stuck(3))).count("rate limit") == 1

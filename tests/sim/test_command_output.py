@@ -1,0 +1,69 @@
+"""How much the real `edgectl` commands print in a simulated fleet."""
+
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim.device.disk import FAKE_PATH
+from tests.sim import test_commands
+from tests.sim.test_commands import SERVICE, deploy, run
+from tests.support.deploy_output import MAX_UNCHANGED_LINES
+
+pytestmark = pytest.mark.long
+world = test_commands.world
+COMPOSE_SERVICE = """
+  app{0}:
+    image: registry.example/app:1
+    privileged: true
+    network_mode: none
+    healthcheck: {{ disable: true }}
+"""
+
+
+def last_output(world) -> str:
+    """Return what the last command printed."""
+    outputs = [""]
+    for entry in world.trace.lines:
+        if entry.node == "ctl" and entry.kind == "output":
+            outputs[-1] += f"{entry.text}\n"
+        elif entry.node == "ctl" and entry.kind == "exit":
+            outputs.append("")
+    return outputs[-2]
+
+
+def test_an_unchanged_compose_file_shows_its_warnings_but_not_its_notes(world) -> None:
+    services = "".join(map(COMPOSE_SERVICE.format, range(6)))
+    Path("compose.yaml").write_text(f"name: shop\nservices:{services}    depends_on: [missing]\n")
+    assert run(world, "deploy --yes") == ExitCode.OK, last_output(world)
+    assert "privileged" in last_output(world)
+    assert run(world, "deploy --yes") == ExitCode.OK, last_output(world)
+    output = last_output(world)
+    assert len(output.splitlines()) <= MAX_UNCHANGED_LINES
+    assert "missing" in output
+    assert run(world, "deploy --yes --verbose") == ExitCode.OK
+    assert "privileged" in last_output(world)
+
+
+def test_only_plan_repeats_the_note_on_a_blocked_call(world) -> None:
+    assert deploy(world, {"web": SERVICE | {"calls": ["office/old"]}}) == ExitCode.OK
+    assert "office/old" in last_output(world)
+    assert deploy(world, {"web": SERVICE | {"calls": ["office/old", "office/new"]}}) == ExitCode.OK
+    output = last_output(world)
+    assert "office/new" in output
+    assert "office/old" not in output
+    assert run(world, "plan shop.toml") == ExitCode.OK
+    assert "office/old" in last_output(world)
+
+
+def test_the_reason_for_unschedulable_replicas_appears_once(world) -> None:
+    web = SERVICE | {"replicas": 6, "ports": ["8080:80"], "failover": "none"}
+    assert deploy(world, {"web": web}) == ExitCode.ROLLOUT_FAILED
+    output = last_output(world)
+    assert sum("8080" in line for line in output.splitlines()) == 1
+    assert "--allow-unplaced" in output
+
+
+def test_the_simulated_hub_has_no_storage_problem(world) -> None:
+    run(world, "status -o json")
+    assert str(FAKE_PATH) not in last_output(world)
