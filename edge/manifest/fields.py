@@ -16,6 +16,7 @@ from edge.errors import ManifestError
 from edge.manifest import line_numbers
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.scalars import duration_parser, quote_value
+from edge.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.text_utils import closest_match
 
 T = TypeVar("T")
@@ -23,6 +24,11 @@ Converter = Callable[[object], T]
 
 MAX_COLLECTION_ENTRIES = 256  # the longest list or table of `edge.model.Workload`
 MAX_ERRORS_SHOWN = 10
+TEMPLATE_KEYS = frozenset({"env", "files", "hostname"})
+PLACEHOLDER_ADVICE = (
+    "placeholders work only in `env` and `files`, so write a workload or deployment for each"
+    " variant, and select its devices with `sites` or `require`"
+)
 
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
@@ -172,7 +178,11 @@ def convert_or_raise_at(value: object, convert: Converter[T], place: Place) -> T
     try:
         return convert(value)
     except ValueError as error:
-        raise place.error(str(error)) from None
+        problem = str(error)
+    has_placeholder = isinstance(value, str) and LABEL_PLACEHOLDER_PATTERN.search(value)
+    if has_placeholder and TEMPLATE_KEYS.isdisjoint(place.path):
+        problem += f"; {PLACEHOLDER_ADVICE}"
+    raise place.error(problem)
 
 
 def expect_table(value: object, place: Place) -> dict[str, object]:

@@ -55,3 +55,19 @@ def test_rejects_a_bad_schedule_at_its_line(written, named):
         manifest.parse(f'{HEAD}run = {{ at = "{written}" }}')
     assert (caught.value.line, caught.value.path) == (4, "workload.a.run.at")
     assert named in caught.value.problem
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'hours = { opens = "@{opens}", lasts = "1h" }',
+        'hours = { opens = "0 @{hour} * * *", lasts = "1h" }',
+        'hours = { opens = "@daily", lasts = "@{lasts}" }',
+        'hours = { opens = "@daily", lasts = "1h", zone = "@{zone}" }',
+        'run = { at = "@{at}" }',
+        'ports = ["@{port}:80"]',
+    ],
+)
+def test_an_unsupported_placeholder_names_the_alternative(setting):
+    with pytest.raises(ManifestError, match="`sites`"):
+        manifest.parse(HEAD + setting)
