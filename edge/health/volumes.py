@@ -100,12 +100,18 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
         kind = _classify_lag(rows, unit)
         if kind is None:
             continue
+        summary = unit.summary
+        advice = BLOCKED_ADVICE if kind is Kind.REPLICATION_BLOCKED else unit.advice
+        site = unit.device.site
+        if not unit.copies and len(rows.devices_by_site.get(site, ())) == 1:
+            summary = f"{unit.slot} has no copy: {unit.device.name} is the only device at its site"
+            advice = f"add a device at site {site}, or deploy without `replicate` there"
         yield Problem(
             kind,
-            deployment_subject(unit.slot, unit.device.site),
+            deployment_subject(unit.slot, site),
             "notice" if kind is Kind.FIRST_SYNC else "error",
-            unit.summary,
-            BLOCKED_ADVICE if kind is Kind.REPLICATION_BLOCKED else unit.advice,
+            summary,
+            advice,
             can_start_alert=unit.device.is_reporting,
         )
 

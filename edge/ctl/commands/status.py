@@ -1,5 +1,7 @@
 """`edgectl status`: the state of a fleet on one screen."""
 
+import sys
+
 import click
 
 from edge.ctl import health_rows
@@ -26,6 +28,6 @@ def status(opts: GlobalOptions) -> int:
         if any(w.alerts for each in rows.ledger.deployments.values() for w in each.workloads):
             series = list(fleet.hub.list_series({"state": "above,below,pending"}))
         summary = overview.summarise(rows, health_rows.fetch_alerts(fleet), series)
-    columns = UNLIMITED_COLUMNS if opts.is_wide else terminal.size()[0]
+    columns = UNLIMITED_COLUMNS if opts.is_wide or not sys.stdout.isatty() else terminal.size()[0]
     opts.print_result(summary, overview.format_overview(summary, columns))
     return ExitCode.OK if summary.ok else ExitCode.FAILURE

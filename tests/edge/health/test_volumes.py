@@ -187,3 +187,12 @@ def test_a_replica_without_a_copy_points_to_the_other_versions():
     fleet = ReplicatingFleet(primary(copies=()))
     fleet.disconnect("n1")
     assert "`edgectl volumes`" in str(api_rows(fleet.state, LATER).replicas)
+
+
+def test_a_site_with_one_device_is_advised_to_add_another():
+    fleet = ReplicatingFleet(primary(copies=(), problem="its data has 0 of 1 copies"))
+    assert "edgectl ps" in fleet.problems()[0].advice
+    fleet.node("n2", site="elsewhere")
+    fleet.node("n3", site="elsewhere")
+    assert "`replicate`" in fleet.problems()[0].advice
+    assert fleet.findings() == [("replication", "problem")]
