@@ -7,7 +7,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device.disk import FAKE_PATH
 from tests.sim import test_commands
-from tests.sim.test_commands import SERVICE, deploy, run
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
 from tests.support.deploy_output import MAX_UNCHANGED_LINES
 
 pytestmark = pytest.mark.long
@@ -67,3 +67,22 @@ def test_the_reason_for_unschedulable_replicas_appears_once(world) -> None:
 def test_the_simulated_hub_has_no_storage_problem(world) -> None:
     run(world, "status -o json")
     assert str(FAKE_PATH) not in last_output(world)
+
+
+@pytest.mark.parametrize("changed", ["web", "db"])
+def test_a_rollback_warns_about_data_only_if_its_writer_changed(world, changed) -> None:
+    workloads = {"web": SERVICE, "db": SERVICE | {"replicas": 1, "volumes": ["data:/data"]}}
+    assert deploy(world, workloads) == ExitCode.OK
+    workloads[changed] = workloads[changed] | CRASH
+    assert deploy(world, workloads, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    output = last_output(world)
+    assert "edgectl volumes" in output
+    assert ("restore --replace" in output) == (changed == "db"), output
+
+
+def test_status_cuts_no_line_in_a_pipe(world, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "20")
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    run(world, "status")
+    assert "shop" in last_output(world)
+    assert "…" not in last_output(world)

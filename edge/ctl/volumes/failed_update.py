@@ -31,8 +31,30 @@ def has_data(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
     """Return whether a deployment writes to named or anonymous volumes."""
     if any(named_volumes(e).intersection(writable_mount_sources(e)) for e in deployment.workloads):
         return True
+    return has_anonymous_volumes(deployment, nodes)
+
+
+def has_anonymous_volumes(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
     stored = (volume for node in nodes for volume in node.volumes or ())
     return any(each.deployment == deployment.name and each.from_image for each in stored)
+
+
+def is_damage_unlikely(
+    before: Deployment, failed: Deployment, replicas: Sequence[ReplicaRow]
+) -> bool:
+    """Return whether only stateless services changed, and the previous revision works again.
+
+    Such a service can still write through another workload, so this is no proof.
+    """
+    if failed.together or any(each.run and each.run.is_once for each in failed.workloads):
+        return False
+    changed = {e.name: e for e in failed.workloads if e != before.workloads_by_name.get(e.name)}
+    if any(each.run or each.needs or writable_mount_sources(each) for each in changed.values()):
+        return False
+    rows = rolled_back_services(replicas, failed.version)
+    if any(row.restarts for row in rows if row.workload in changed):
+        return False
+    return bool(changed and rows) and all(e.healthy and e.revision == before.version for e in rows)
 
 
 def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, DataStatus]]:
@@ -114,7 +136,7 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
         yield f"{first.name} has no restore point for revision {revision} yet, only {earlier}"
     else:
         state = f"the data from {first.reason} ({format_duration(now - first.time)} old)"
-        yield f"to go back to {state}, and set all later writes aside, run:"
+        yield f"only if the data is damaged, go back to {state}; this sets all later writes aside:"
         yield f"  {versions.promote_command(first)}"
     if last.revision != first.revision and not last.dropped:
         later = versions.describe_version(last, now)

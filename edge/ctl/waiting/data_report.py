@@ -38,16 +38,41 @@ def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) ->
         nodes = []
     if not failed_update.has_data(deployment, nodes):
         return
+    try:
+        health = _check_health(fleet, deployment, may_wait=may_wait)
+    except EdgeError as error:
+        health = f"cannot check the previous revision: {error}"
+    if _is_damage_unlikely(fleet, deployment, nodes):
+        yield (
+            f"note: revision {deployment.version} changed no job and no workload that writes to a"
+            " volume; data was not rolled back, and `edgectl volumes` lists any restore points"
+        )
+        yield f"  {health}"
+        return
     yield (
         f"warning: the data of {deployment.name} was not rolled back automatically;"
         f" revision {deployment.version} may have changed it"
     )
+    yield f"  {health}"
     try:
-        yield f"  {_check_health(fleet, deployment, may_wait=may_wait)}"
         for line in _describe_recovery(fleet, deployment, nodes, may_wait=may_wait):
             yield f"  {line}"
     except EdgeError as error:
         yield f"  cannot look for restore points: {error}; {MANUAL_ADVICE}"
+
+
+def _is_damage_unlikely(fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow]) -> bool:
+    if not deployment.fallback or deployment.fallback != deployment.version - 1:
+        return False  # a revision in between may have changed more
+    if failed_update.has_anonymous_volumes(deployment, nodes):
+        return False
+    try:
+        history = fleet.hub.revisions(deployment.name)
+        before = old_revisions.fetch_revision(fleet, deployment, deployment.fallback, history)
+        replicas = fleet.hub.replicas(deployment.name)
+    except EdgeError:
+        return False
+    return failed_update.is_damage_unlikely(before, deployment, replicas)
 
 
 def _check_health(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> str:
