@@ -410,3 +410,16 @@ def test_move_does_not_deploy_the_failed_revision_of_a_paused_rollout(world) -> 
     target = min(world.nodes.keys() - {world.container_runs[0].node})
     assert run(world.run_for(5), f"move shop/db.1 --to {target}") == ExitCode.FAILURE
     assert [each.version for each in world.container_runs if each.is_running] == [1]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_undo_of_a_paused_failure_keeps_the_healthy_site_serving(world) -> None:
+    web = SERVICE | {"every": "*", "ports": ["8080:80"], "order": "start-first"}
+    rollout = ROLLOUT | {"waves_by": "site", "waves": ["site=a", "100%"], "on_failure": "pause"}
+    assert deploy(world, {"web": web}, rollout=rollout) == ExitCode.OK
+    web |= {"env": {"SIM_FAULT": "@{fault}"}}
+    values = {"fault": "", "site": {"b": {"fault": "crash"}}}
+    assert deploy(world, {"web": web}, rollout=rollout, values=values) != ExitCode.OK
+    assert run(world, "rollout undo shop --yes --timeout 60s") == ExitCode.OK
+    _, updated, undone = (each for each in world.container_runs if each.node == "n1")
+    assert undone.ready_at <= updated.ended_at
