@@ -122,7 +122,7 @@ def sanitise_output(text: str) -> str:
     if text.isprintable():
         return text
     shown = ESCAPE_SEQUENCE.sub("", text.rstrip("\r\n")).expandtabs(TAB_WIDTH)
-    return replace_unprintable(shown)
+    return replace_unprintable(shown.replace("\r", " "))  # progress bars redraw their line
 
 
 def to_single_line(text: str, at_most: int = LINE_LENGTH_MAX) -> str:

@@ -54,13 +54,14 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
     period += " UTC (approximate times)" if excursion.is_approximate else " UTC"
     if excursion.is_interrupted:
         period += ", when its workload stopped"
+    extreme = "lowest" if limit.side == "below" else "peak"
     name = format_series(row.key)
     subject = deployment_subject(f"{name} ({limit.name})", row.site)
     return Problem(
         Kind.METRIC_LIMIT,
         subject,
         "warning" if _is_firing(row, now) else "uncertain",
-        f"{name} {period}, peak {excursion.peak:g} (rule {limit.rule})",
+        f"{name} {period}, {extreme} {excursion.peak:g} (rule {limit.rule})",
         f"edgectl metrics {subject.deployment}",
         began_at=excursion.began_at,
         ended_at=ended_at,

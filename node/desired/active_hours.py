@@ -26,7 +26,7 @@ def pause_reason(replica: Replica, wall: float | None, containers: Iterable[Cont
     opens = windows.opens_next(window, wall)
     if opens is None:
         return f"time zone {hours.zone} is not installed on this device"
-    return f"paused until {schedule.format_local_time(opens, hours.zone)}"
+    return f"paused until {schedule.format_local_time(opens, hours.zone)} {hours.zone} (`hours`)"
 
 
 def next_start_or_stop_time(replicas: Iterable[Replica], wall: float) -> float | None:

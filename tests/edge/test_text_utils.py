@@ -131,3 +131,7 @@ def test_an_unterminated_sequence_does_not_hide_the_rest_of_the_line():
 @given(st.text(st.sampled_from("\x1b\x9b\x90\x9c[]P\\;0m\a\b\t\r\u202ea é"), max_size=300))
 def test_sanitised_output_is_always_printable(text):
     assert text_utils.sanitise_output(text).isprintable()
+
+
+def test_a_carriage_return_in_a_log_line_hides_no_text():
+    assert text_utils.sanitise_output("10%\r50%\rdone\r\n") == "10% 50% done"

@@ -103,8 +103,8 @@ def _print_address(opts: GlobalOptions, fleet: Fleet, site_name: str) -> None:
     ports = f"\n  {_format_site_ports(fleet, site_name)}" if status.address else ""
     opts.print_result(status, text + ports)
     if problem := addresses.find_problem(status):
-        summary = problem.summary.removeprefix(f"{text}; ")
-        terminal.print_message(f"warning: {summary}; {problem.advice}")
+        warning = f"{problem.summary}; {problem.advice}".removeprefix(f"{text}; ")
+        terminal.print_message(f"warning: {warning}")
     elif obstacles := site_progress(network, devices).lines:
         terminal.print_message(f"warning: the setting is not confirmed: {obstacles[0]}")
 

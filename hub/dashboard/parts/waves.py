@@ -97,8 +97,7 @@ def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past:
     changing = f"{busy} updating" if busy else ""
     progress = ", ".join(filter(None, (changing, offline)))
     if busy and row.wave < row.waves:
-        who = "it is" if busy == 1 else f"the {busy} are"
-        return f"{progress}. The next wave starts when {who} verified."
+        return f"{progress}. The next wave starts when this one is verified."
     return f"{progress}." if progress else ""
 
 

@@ -27,11 +27,11 @@ def pause_reason(now: float, *, has_clock: bool = True, is_running: bool = False
 @pytest.mark.parametrize(
     ("now", "expected"),
     [
-        ("2026-12-18T06:59", "paused until 2026-12-18 08:00"),
+        ("2026-12-18T06:59", "paused until 2026-12-18 08:00 Europe/Berlin (`hours`)"),
         ("2026-12-18T07:00", ""),
         ("2026-12-18T18:59", ""),
-        ("2026-12-18T19:00", "paused until 2026-12-19 08:00"),
-        ("2026-12-19T19:00", "paused until 2026-12-21 08:00"),
+        ("2026-12-18T19:00", "paused until 2026-12-19 08:00 Europe/Berlin (`hours`)"),
+        ("2026-12-19T19:00", "paused until 2026-12-21 08:00 Europe/Berlin (`hours`)"),
     ],
 )
 def test_replica_is_paused_outside_its_hours(now, expected):
