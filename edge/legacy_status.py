@@ -18,7 +18,7 @@ from edge.model import Condition, DeviceProblem
 from edge.text_utils import quoted_command
 
 if TYPE_CHECKING:  # devices do not load these
-    from edge.api.alerts import AlertRow, Alerts
+    from edge.api.alerts import Alerts
     from edge.api.deployments import Status
     from edge.api.hub import Event
     from edge.api.nodes import NodeRow, ReplicaRow, Replicas
@@ -91,11 +91,6 @@ def translate_alerts(response: "Alerts") -> "Alerts":
         for row in response.alerts
     )
     return replace(response, alerts=tuple(alerts))
-
-
-def alert_summary(row: "AlertRow") -> str:
-    """Return an alert's text without the mark from which older clients learn that it resolves."""
-    return row.text.removesuffix(_RESOLVING)
 
 
 def translate_event(event: "Event") -> "Event":

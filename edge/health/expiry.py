@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from edge.api.alerts import AlertRow
 from edge.api.nodes import NodeRow
 from edge.documents import Voucher
 from edge.health.problems import Kind, Problem, Subject, device_subject
@@ -14,6 +15,8 @@ WARNING_PERIOD = 30 * DAY
 MQTT_WARNING_PERIOD = 14 * DAY
 WARNING_FRACTION = 0.25
 """The largest part of a lifetime with a warning. Devices and ACME clients renew at a third."""
+LINK_PREFIX = "link "
+TOKEN_PREFIX = "token "  # noqa: S105 - the start of an alert's subject
 SERVER_CERTIFICATE_ADVICE = {
     "external broker": "on the hub: edge-hub broker FOLDER; restart the broker with the new files",
     "shared dashboard": "renew it, then on the hub: edge-hub certificate CHAIN KEY",
@@ -86,7 +89,7 @@ def _expiring_credential(credential: Credential, left: float) -> Problem:
         title = f"the MQTT certificate of {name}"
         advice = f"edgectl mqtt certificate {name}, or if unused: edgectl mqtt revoke {name}"
     else:
-        subject = f"link {name}"
+        subject = LINK_PREFIX + name
         title = f"dashboard link {name}"
         create = f"edgectl dashboard --{credential.kind} --name {name}"
         advice = f"edgectl dashboard revoke {name}, then if still needed: {create}"
@@ -116,12 +119,24 @@ def check_join_tokens(rows: FleetRows) -> Iterator[Problem]:
                 expiry = _format_expiry(token.closes_at - rows.now)
                 yield Problem(
                     Kind.JOIN_TOKEN_EXPIRING,
-                    Subject(f"token {token.id}"),
+                    Subject(TOKEN_PREFIX + token.id),
                     "warning",
                     f"join token {token.id} of site {site} {expiry}",
                     f"edgectl token create --site {site} --uses N --expires DURATION, then "
                     "update unused images and join files; if there are none, pass --expires 1m",
                 )
+
+
+def is_reminder(alert: AlertRow) -> bool:
+    """Return whether an alert is only about links and join tokens.
+
+    They also expire in a healthy fleet, which scripts expect to pass `edgectl status`.
+    """
+    return (
+        alert.kind == "certificate-ending"
+        and len(alert.subjects) == alert.count > 0  # a long list of subjects is cut short
+        and all(each.startswith((LINK_PREFIX, TOKEN_PREFIX)) for each in alert.subjects)
+    )
 
 
 def _warning_period(lifetime: float) -> float:

@@ -42,7 +42,7 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
 def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates.
 
-    An expired certificate is listed until it is renewed or revoked.
+    The table also shows an expired certificate, until it is renewed or revoked.
     """
     with open_fleet(opts.context) as fleet:
         certificates = fleet.hub.list_mqtt_certificates()
@@ -55,7 +55,9 @@ def list_certificates(opts: GlobalOptions) -> None:
         )
         for each in certificates
     )
-    opts.print_table(certificates, ("NAME", "STATE", "OPERATOR", "EXPIRES"), rows)
+    # Scripts take a listed certificate for valid unless it is revoked.
+    unexpired = [each for each in certificates if not each.is_expired]
+    opts.print_table(unexpired, ("NAME", "STATE", "OPERATOR", "EXPIRES"), rows)
 
 
 @mqtt.command()

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
-from edge import health, legacy_status, rollout_status
+from edge import health, rollout_status
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -15,6 +15,7 @@ from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
+from edge.health.expiry import is_reminder
 from edge.text_utils import pluralise, truncate
 
 SECTION_LINES_MAX = 4
@@ -90,9 +91,11 @@ def summarise(
         _rollout(row, verified.get(row.name), replicas[row.name], by_rollout[row.name])
         for row in rows.rollouts
     )
+    has_alert = not all(map(is_reminder, alerts))
+    by_urgency = sorted(alerts, key=lambda e: (is_reminder(e), e.is_resolving, -e.began_at))
     return Overview(
         fleet=rows.ledger.fleet,
-        ok=not (problems or alerts or any(each.state in {"above", "below"} for each in series)),
+        ok=not (problems or has_alert or any(each.state in {"above", "below"} for each in series)),
         stale=any(each.kind in STALE_KINDS for each in problems),
         problems=tuple(map(_other_problem, sorted(others, key=lambda e: e.severity != "error"))),
         devices=_sort(_device(row, by_device[name]) for name, row in rows.devices.items()),
@@ -101,7 +104,7 @@ def summarise(
             for name in names
         ),
         rollouts=_sort(filter(None, rollouts)),
-        alerts=tuple(map(_alert, sorted(alerts, key=lambda e: (e.is_resolving, -e.began_at)))),
+        alerts=tuple(map(_alert, by_urgency)),
         silenced_sites=tuple(sorted(rows.ledger.quiet(rows.trusted_now))),
         addresses=tuple(list_addresses(rows)),
         series_beyond_limit=sum(each.limit is not None for each in series),
@@ -170,8 +173,8 @@ def _other_problem(problem: Problem) -> Item:
 
 
 def _alert(row: AlertRow) -> Item:
-    state = "resolving" if row.is_resolving else "active"
-    return Item(name=row.kind, state=state, ok=False, detail=legacy_status.alert_summary(row))
+    """Scripts rely on the state `active`, so only the text shows that an alert is resolving."""
+    return Item(name=row.kind, state="active", ok=is_reminder(row), detail=row.text)
 
 
 def _device(row: NodeRow, problems: Sequence[Problem]) -> Item:

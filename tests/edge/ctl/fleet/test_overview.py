@@ -155,9 +155,19 @@ def test_aborted_rollout_names_the_devices_that_have_not_rolled_back():
     assert "n1" not in item.detail
 
 
-def test_resolving_alert_is_not_called_active():
+def test_resolving_alert_keeps_its_released_state():
     (item,) = summarise(alerts=[replace(ALERT, is_resolving=True)]).alerts
-    assert item.state == "resolving"
+    assert item.state == "active"
+
+
+@pytest.mark.parametrize(
+    ("other", "count", "is_ok"),
+    [("link phone", 2, True), ("operator anna", 2, False), ("link phone", 99, False)],
+)
+def test_expiring_links_and_join_tokens_alone_leave_the_fleet_ok(other, count, is_ok):
+    alert = replace(ALERT, kind="certificate-ending", subjects=("token v-1", other), count=count)
+    summary = summarise(alerts=[alert])
+    assert (summary.ok, [each.ok for each in summary.alerts]) == (is_ok, [is_ok])
 
 
 @pytest.mark.parametrize(("other", "count"), [("offline", 1), ("revoked", 1), ("ready", 0)])
