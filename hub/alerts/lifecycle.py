@@ -148,6 +148,9 @@ def _update(
         updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
     if active and not any(each.text for each in active):  # their rules cannot run yet
         return structs.replace(updated, is_resolving=alert.is_resolving)
+    sites = [each.site for each in active if each.site]
+    if alert.kind in SENSOR_KINDS and len(sites) == len(subjects):  # every subject's site is known
+        updated = structs.replace(updated, sites=tuple(sorted(set(sites))))
     # Subjects that have recovered stay in the alert until they resolve, but not in its summary.
     named = [each.subject for each in active] or subjects
     if len(named) == 1 and not active:

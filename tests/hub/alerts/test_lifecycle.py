@@ -163,3 +163,11 @@ def test_restart_does_not_bring_recovered_subjects_back_into_the_summary() -> No
         before = run([(0, [gone("n1"), gone("n2")]), (60, remaining)])
         after = run([(70, unchecked)], AlertState(alerts=before.alerts))
         assert open_alerts(after)[0].row == open_alerts(before)[0].row
+
+
+def test_sensor_alert_drops_the_sites_that_have_recovered() -> None:
+    north, south = (gone(site, kind="metric-limit", site=site) for site in ("north", "south"))
+    unknown = gone("north", kind="metric-limit", site="", text="", only_sustains=True)
+    state = run([(0, [north, south]), (40, [unknown, south])])
+    assert open_alerts(state)[0].sites == ("north", "south")
+    assert open_alerts(run([(50, [south])], state))[0].sites == ("south",)
