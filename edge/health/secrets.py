@@ -42,7 +42,8 @@ def _undelivered_secret(rows: FleetRows, name: str, devices: Sequence[str]) -> P
     not_approved = rows.unapproved_devices.get(subject.deployment, ())
     if unapproved := [device for device in devices if device in not_approved]:
         summary += f"; not approved: {join_truncated(unapproved)}"
-        advice = f"edgectl node approve NAME, if you recognise the device; then {advice}"
+        device_name = unapproved[0] if len(unapproved) == 1 else "NAME"
+        advice = f"edgectl node approve {device_name}, if you recognise the device; then {advice}"
     return Problem(Kind.SECRET_UNDELIVERED, subject, "error", summary, advice)
 
 

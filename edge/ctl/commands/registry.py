@@ -12,7 +12,8 @@ import click
 import msgspec
 
 from edge import files
-from edge.ctl.commands.secret import approve_option, prepare_secret_encryption, submit_secrets
+from edge.ctl.actions import secrets as secret_actions
+from edge.ctl.commands.secret import approve_option, prepare_secret_encryption
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.home import contexts
@@ -215,7 +216,7 @@ def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAc
     count = 0
     for entry in (access, *mirrored):
         changes = registry_logins.replace_registry_login(distributor, entry, deployments)
-        count += submit_secrets(fleet, changes)
+        count += secret_actions.submit_secrets(fleet, changes)
     return count
 
 

@@ -9,7 +9,7 @@ import click
 
 from edge import rotation_status, secret_values
 from edge.api.nodes import ReplicaRow
-from edge.ctl.fleet import approval
+from edge.ctl.actions import secrets as secret_actions
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
@@ -24,10 +24,8 @@ from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
-    login_recipients,
     new_values,
     recipients,
-    registry_logins,
     removal,
     sealed,
     targets,
@@ -124,7 +122,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
             values = new_values.next_versions(fleet, contents, scope)
         result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
-        submit_secrets(fleet, result)
+        secret_actions.submit_secrets(fleet, result)
         _report_if_unused(fleet, values[0].name)
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
@@ -162,7 +160,7 @@ def generate(
         terminal.print_message(f"{name}: generated {generated}, kept {len(names) - count}")
         # Kept values are delivered too, so that an interrupted command can be repeated.
         result = distributor.seal_stored_values(names, scope, deployment)
-        submit_secrets(fleet, result)
+        secret_actions.submit_secrets(fleet, result)
         _report_if_unused(fleet, names[0])
     _require_delivered(result)
 
@@ -288,16 +286,9 @@ def _check_older_users(
         terminal.print_message(f"warning: {problem}; {advice}")
 
 
-def _unverified_deployments(fleet: Fleet) -> list[str]:
-    """Return the deployments that run, but whose revisions this machine rejected."""
-    rejected = (stream.partition("/") for stream in fleet.store.used_versions)
-    names = {name for kind, _, name in rejected if kind == "deployment"}
-    return sorted(e for e in names - fleet.ledger.deployments.keys() if fleet.snapshot.replicas(e))
-
-
 def _require_not_running(fleet: Fleet, name: str) -> None:
     """Raise if a deployment runs, but this machine rejected its revision."""
-    if name in _unverified_deployments(fleet):
+    if name in secret_actions.unverified_deployments(fleet):
         problem = f"{name} keeps the old value, because this machine cannot verify its revision"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; deploy {name} again to send the new one")
 
@@ -326,26 +317,13 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
         distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
-        deployments = fleet.snapshot.deployments()
-        if deployment and deployment not in deployments:
-            raise not_found(f"there is no deployment {deployment!r}; see `edgectl get deployments`")
-        unverified = [] if deployment else _unverified_deployments(fleet)
-        for name in unverified:
-            terminal.print_message(f"warning: skipped {name}: cannot verify it; deploy it again")
-        selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
-        parts = [] if deployment else [distributor.approve_pending_devices()]
-        parts += [distributor.seal_for_deployment(each) for each in selected]
-        registries = login_recipients.registry_login_prefixes(selected)
-        registry_logins.fetch_logins(fleet, registries)
-        for registry in registries:
-            parts.append(registry_logins.share_registry_login(distributor, registry, selected))
-        count = sum(submit_secrets(fleet, part) for part in parts)
+        parts, unverified = secret_actions.sync_secrets(distributor, deployment)
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
         for line in targets.describe_moved_holders(fleet.ledger, distributor.holders.members):
             terminal.print_message(line)
     _require_delivered(*parts)
-    if not (count or unverified) and not any(part.missing for part in parts):
+    if not unverified and not any(part.documents or part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
 
 
@@ -432,17 +410,6 @@ def _require_delivered(*parts: SecretChanges) -> None:
         if any(part.has_device_awaiting_approval for part in parts):
             details += f"; {approval_prompt.APPROVE_DEVICES_HINT}"
         raise CommandExit(ExitCode.FAILURE, f"cannot deliver secrets to every device: {details}")
-
-
-def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
-    """Submit encrypted secrets to the hub and print notices; return how many were submitted."""
-    if result.documents:
-        fleet.submit(*result.documents)
-    for note in approval.summarise_approvals(result.notes, result.approval_notes):
-        terminal.print_message(note)
-    for title, command in targets.describe_missing(result.missing).items():
-        terminal.print_message(f"secret {title} was never set; run `{command}`")
-    return len(result.documents)
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:

@@ -17,21 +17,23 @@ from msgspec.structs import replace
 from edge import names
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import devices, reboots, replicas, rollouts
+from edge.ctl.actions import secrets as secret_actions
 from edge.ctl.deploy.previews import data_warnings, plan_text
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.logs import selection
 from edge.ctl.logs.formatting import LogFormatter
 from edge.ctl.logs.lines import LogTarget
 from edge.ctl.logs.log_printer import LogPrinter
-from edge.ctl.output.exits import CommandExit, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client
 from edge.ctl.remote.stream import DeviceStream
 from edge.ctl.rollout.control import RolloutAction
-from edge.errors import ConfigError
+from edge.errors import ConfigError, EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import DeviceLogsRequest
 
 PAST_LOG_LINES = 100  # as in `edgectl logs`, to spare metered links
+SYNC_PREVIEW = "Approved devices get the secrets and registry logins that they lack, in your scope."
 
 
 class Output(Protocol):
@@ -177,11 +179,20 @@ def _copy_output(output: Output, stream: DeviceStream) -> int:
 
 
 def _approve(fleet: Fleet, name: str) -> Proposal:
+    """Approve a device if necessary, and send its secrets; a retry does the remaining part."""
     (device,) = devices.find_devices(fleet, (name,))
     document = devices.prepare_approval(fleet, device)
     if document is None:
-        raise ConfigError(f"{name} is approved already")
-    lines = [f"{name} at site {device.site} may then run workloads and receive secrets."]
+        return _send_secrets(fleet, name, device.id)
+
+    def submit(_: Output) -> None:
+        devices.submit_approvals(fleet, [document])
+        _sync_secrets(fleet, name)
+
+    lines = [
+        f"{name} at site {device.site} may then run workloads and receive secrets.",
+        SYNC_PREVIEW,
+    ]
     if warning := fleet.bulk_approval_blocker(device):
         lines.append(f"warning: {warning}")
     return Proposal(
@@ -190,10 +201,29 @@ def _approve(fleet: Fleet, name: str) -> Proposal:
         lines=lines,
         back=f"/nodes/{name}",
         content=(replace(document, issued_at=0.0), warning),
-        submit=lambda _: devices.submit_approvals(fleet, [document]),
+        submit=submit,
         question="Type the ID that the device shows on its own screen or in edge-node status",
         answer=device.id,
     )
+
+
+def _send_secrets(fleet: Fleet, name: str, device_id: str) -> Proposal:
+    return Proposal(
+        title=f"Send secrets to {name}",
+        button="Send secrets",
+        lines=[f"{name} is approved already.", SYNC_PREVIEW],
+        back=f"/nodes/{name}",
+        content=device_id,
+        submit=lambda _: _sync_secrets(fleet, name),
+    )
+
+
+def _sync_secrets(fleet: Fleet, name: str) -> None:
+    try:
+        secret_actions.sync_for_device(fleet, name)
+    except EdgeError as error:
+        problem = f"{name} is approved, but may still lack secrets: {error}"
+        raise CommandExit(ExitCode.FAILURE, problem) from error
 
 
 def _reboot(fleet: Fleet, name: str) -> Proposal:

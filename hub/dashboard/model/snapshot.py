@@ -9,12 +9,13 @@ from datetime import UTC, tzinfo
 
 from msgspec import Struct, field, structs
 
-from edge import health
+from edge import health, replicated_data, trust
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
 from edge.health import Problem
 from edge.health.addresses import SiteAddress, list_addresses
+from edge.trust import Ledger
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -76,10 +77,12 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """The UDP relay ports that carry traffic between two sites."""
     maintenance: Mapping[str, float] = field(default_factory=dict)
     """Name of each site under maintenance → the time at which its maintenance ends."""
+    unapproved_devices: tuple[DeviceSummary, ...] = ()
+    """The pending devices, then those that run workloads but get no secrets or replicated data."""
 
     @property
     def pending_devices(self) -> tuple[DeviceSummary, ...]:
-        """Return the devices that await approval."""
+        """Return the devices that run nothing until they are approved."""
         return tuple(each for each in self.devices.values() if each.state == "pending")
 
 
@@ -100,6 +103,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
         devices=_with_last_contact(summaries, failed, extras.metrics, now),
+        unapproved_devices=_unapproved_devices(state.ledger, summaries),
         replicas=slots,
         problems=problems,
         addresses={each.site: each for each in list_addresses(rows)},
@@ -111,6 +115,17 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         active_relay_ports=state.active_relay_ports,
         rollouts=view,
     )
+
+
+def _unapproved_devices(
+    ledger: Ledger, summaries: Mapping[str, DeviceSummary]
+) -> tuple[DeviceSummary, ...]:
+    pending = tuple(each for each in summaries.values() if each.state == "pending")
+    if not (ledger.secrets or replicated_data.uses_replication(ledger.deployments.values())):
+        return pending
+    others = (each for each in summaries.values() if each.state not in {"pending", "revoked"})
+    approved = {name for name, device in ledger.names.items() if trust.approvers(ledger, device)}
+    return (*pending, *(each for each in others if each.name not in approved))
 
 
 def _with_last_contact(

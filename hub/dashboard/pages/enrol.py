@@ -53,13 +53,15 @@ def build_page(
     snapshot: DashboardSnapshot, filters: PageFilters, clock: TimeFormatter
 ) -> EnrolPage:
     """Build the device enrolment page; devices named in the URL are preselected."""
-    waiting = snapshot.pending_devices
+    waiting = snapshot.unapproved_devices
     shown = waiting[:PENDING_DEVICES_SHOWN_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
     names = chosen or [each.name for each in shown]
     count = len(waiting)
     title = f"{pluralise(count, 'device')} awaiting approval."
     text = "These devices run nothing and get no secrets until you approve them."
+    if count > len(snapshot.pending_devices):
+        text = "These devices get no secrets or replicated data until you approve them."
     return EnrolPage(
         title=title if count else "No devices awaiting approval.",
         text=text if waiting else "Devices that need approval appear here.",

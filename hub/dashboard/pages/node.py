@@ -67,6 +67,7 @@ class NodePage(Struct, frozen=True, kw_only=True):
     steps: Sequence[SuggestedAction]
     facts: Sequence[tuple[str, str]]
     fingerprint: str
+    can_receive_secrets: bool
 
 
 def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> NodePage | None:
@@ -76,6 +77,8 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         return None
     view = snapshot.rollouts.fleet
     row = rows.node_row(view, view.statuses[NodeName(name)])
+    is_unapproved = any(each.name == name for each in snapshot.unapproved_devices)
+    is_trusted = not is_unapproved and device.state != "revoked"
     return NodePage(
         device=device,
         title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
@@ -84,9 +87,10 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(snapshot, device, clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
-        steps=tuple(_steps(device, row)),
+        steps=tuple(_steps(device, row, is_unapproved=is_unapproved)),
         facts=tuple(_facts(row, device, clock)),
         fingerprint=format_fingerprint(row.id),
+        can_receive_secrets=is_trusted and bool(view.ledger.secrets),
     )
 
 
@@ -131,7 +135,9 @@ def _replicas(
         )
 
 
-def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
+def _steps(
+    device: DeviceSummary, row: NodeRow, *, is_unapproved: bool
+) -> Iterator[SuggestedAction]:
     """Yield the actions that an operator can take on this device, the most likely first."""
 
     def action(name: str, hint: str, text: str = "") -> SuggestedAction:
@@ -139,9 +145,10 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
 
     if device.state == "revoked":
         return
-    if device.state == "pending":
+    if is_unapproved:
         text = "First compare the key fingerprint with the one on the device's own screen."
-        yield action("Approve", "let the device run replicas", text)
+        effect = "run replicas" if device.state == "pending" else "receive secrets and data"
+        yield action("Approve", f"let the device {effect}", text)
     if device.state in {"dead", "offline"}:
         text = "When the device is back, each failed-over replica stays where it has run longest."
         yield SuggestedAction("Check", "the device's power, network cable and screen", text)

@@ -101,7 +101,7 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
 
 def _enrol(request: PageRequest, _name: str) -> RenderedPage:
     page = enrol.build_page(request.snapshot, request.filters, request.clock)
-    title = f"{len(request.snapshot.pending_devices)} pending · {request.snapshot.fleet}"
+    title = f"{len(request.snapshot.unapproved_devices)} pending · {request.snapshot.fleet}"
     return _in_layout(request, "enrol.html", "New devices", title=title, page=page)
 
 
@@ -152,7 +152,7 @@ def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
         MenuEntry(name="Fleet", href="/"),
         MenuEntry(name="Rollouts", href=rollouts),
         MenuEntry(name="Events", href="/events"),
-        MenuEntry(name="New devices", href="/enrol", count=len(snapshot.pending_devices)),
+        MenuEntry(name="New devices", href="/enrol", count=len(snapshot.unapproved_devices)),
         MenuEntry(name="Wall", href="/wall"),
     )
 

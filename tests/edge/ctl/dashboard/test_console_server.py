@@ -12,8 +12,10 @@ from edge.ctl.actions import rollouts
 from edge.ctl.dashboard import local_server
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
+from hub.api.routes import ApiInfo
+from hub.dashboard.service import DashboardService
 from tests.edge.ctl.commands import test_move
-from tests.support import builders, console
+from tests.support import asgi, builders, console
 from tests.support.scripted_site import DB, DEVICES, db
 
 pytestmark = pytest.mark.slow
@@ -95,6 +97,47 @@ def test_approval_needs_the_devices_id(site, client):
     assert device not in site.ledger.nodes
     assert "done" in client.post("/submit", ticket=ticket, typed=" ".join(device[2:].upper()))
     assert device in site.ledger.nodes
+
+
+def require_secrets(site, *names):
+    """Make every device need these secrets, and set only `pw`. The unapproved n3 lacks it."""
+    workload = builders.workload("db", every="*", secrets={e: f"/run/secrets/{e}" for e in names})
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=(workload,)))
+    assert site.run("secret generate shop/pw") == 1
+
+
+def approve(client, name, typed=""):
+    return client.post("/submit", ticket=client.ticket("approve", name), typed=typed)
+
+
+@pytest.mark.usefixtures("client")
+def test_dashboard_offers_to_approve_a_running_device_for_secrets(site):
+    require_secrets(site, "pw")
+    hub = site.hub
+    DashboardService(hub.writer, hub.api, ApiInfo(url="https://hub", broker="", version="9"))
+    headers = {"Authorization": hub.bearer("operator"), "Tutti_Console": "1"}
+    for path, expected in {"/enrol": ["n3"], "/nodes/n3": ["n3"], "/nodes/n2": ["n2"]}.items():
+        page = hub.run(asgi.send_request(hub.api.app, "GET", path, **headers)).body.decode()
+        assert [e for e in DEVICES if f"action=approve&amp;target={e}" in page] == expected
+
+
+def test_approval_sends_the_secrets_and_approves_no_other_device(site, client):
+    device = DEVICES["n3"].id
+    require_secrets(site, "pw")
+    assert approve(client, "n2") == {"done": True}
+    assert device not in {*site.ledger.nodes, *site.ledger.secrets["shop/pw"]}
+    assert site.run("secret sync") == 1
+    assert approve(client, "n3", device) == {"done": True}
+    assert device in site.ledger.secrets["shop/pw"]
+    assert site.run("secret sync") == 0
+
+
+def test_approval_is_not_done_while_a_secret_is_missing(site, client):
+    require_secrets(site, "pw", "token")
+    assert "shop/token" in approve(client, "n3", DEVICES["n3"].id)["error"]
+    assert "shop/token" in approve(client, "n3")["error"]
+    assert site.run("secret generate shop/token") == 0
+    assert approve(client, "n3") == {"done": True}
 
 
 def test_bad_input_is_refused(site, client):

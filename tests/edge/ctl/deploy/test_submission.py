@@ -2,17 +2,19 @@
 
 import os
 import sys
+from types import SimpleNamespace
 
 import click
 import msgspec
 import pytest
 
-from edge.ctl.commands import secret
+from edge.ctl.actions import secrets
 from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import submission
 from edge.ctl.deploy.previews.plan import NetworkPolicyChange
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.failover.prediction import Prediction
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import eligibility
 from edge.ctl.secrets.distribution import SecretChanges
@@ -159,7 +161,9 @@ def test_the_approvals_of_a_large_fleet_are_counted():
 
 def test_secret_commands_count_the_approvals_too(capsys):
     approvals = [f"approved n{number}" for number in range(2000)]
-    secret.submit_secrets(None, SecretChanges(notes=approvals, approval_notes=approvals))
+    secrets.submit_secrets(
+        SimpleNamespace(ui=terminal), SecretChanges(notes=approvals, approval_notes=approvals)
+    )
     assert len(capsys.readouterr().err.splitlines()) == 4
 
 
