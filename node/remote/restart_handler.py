@@ -7,12 +7,13 @@ checks for leases, secrets and other devices' permission to update.
 import asyncio
 from contextlib import suppress
 
+from edge import conditions
 from edge.errors import ConfigError, RuntimeFailure
 from edge.model import ReplicaStatus
 from edge.remote.bodies import RestartRequest
 from node.containers import written_files
 from node.containers.actions import Stop
-from node.containers.replica import Container
+from node.containers.replica import HOURS_HOLD, Container
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.stream import CallStream
 
@@ -29,6 +30,9 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     before = call.container
     context = call.context
     status = _status(context, before)
+    if status and conditions.find(status, conditions.HOLD, HOURS_HOLD):
+        problem = f"cannot restart {before.slot} outside its operating hours"
+        raise RuntimeFailure(f"{problem}: {status.reason}")
     if recreate and before.attempt:
         problem = f"cannot recreate {before.slot}: every run of a job gets a new container"
         raise ConfigError(f"{problem}; use `edgectl run`")

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from edge import audit, documents
+from edge import audit, conditions, documents
 from edge.documents import Command
 from edge.model import ReplicaStatus
 from edge.remote import frames, handshake
@@ -358,3 +358,10 @@ async def test_runs_only_the_command_that_the_hub_logged(
         mark_restarted(target)
     assert (await caller.wait_for_end()).reason == reason
     assert bool(target.stops) == (not reason)
+
+
+async def test_a_restart_outside_the_operating_hours_is_refused(target, dispatcher):
+    paused = conditions.add(HEALTHY, conditions.create(conditions.HOLD, "hours"))
+    target.agent.observed = ObservedState(containers=(CONTAINER,), statuses=(paused,))
+    caller = await start_call(target, dispatcher)
+    assert "operating hours" in str(await caller.wait_for_end())
