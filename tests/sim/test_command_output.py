@@ -86,3 +86,11 @@ def test_status_cuts_no_line_in_a_pipe(world, monkeypatch) -> None:
     run(world, "status")
     assert "shop" in last_output(world)
     assert "…" not in last_output(world)
+
+
+def test_a_deploy_after_a_rollback_names_the_changes_that_it_repeats(world) -> None:
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    web = SERVICE | {"stop_after": "7s"}
+    assert deploy(world, {"web": web | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    assert deploy(world, {"web": web}, rollout=ROLLOUT) == ExitCode.OK
+    assert "stop_after" in last_output(world)

@@ -1,6 +1,7 @@
 """Formats what `deploy` shows of a plan: the changes, the new notes and all warnings."""
 
 from collections import Counter
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -28,8 +29,7 @@ def format_notes(plan: DeployPlan) -> list[str]:
     """Return the lines of a deploy that asks nothing. They have no values, as CI stores them."""
     plan = replace(plan, unplaced=plan.unplaced_summary)
     plan = by_site.summarise(_without_known_notes(plan))
-    sections = names_by_reason((each.name, _describe_change(each)) for each in plan.parts)
-    changes = "; ".join(f"{change} {join_truncated(names)}" for change, names in sections.items())
+    changes = summarise_changes(plan.parts)
     return [
         *([f"{plan.name}: {changes}"] if changes and plan.is_new_version else ()),
         *(f"warning: {each}" for each in plan.unplaced),
@@ -38,6 +38,11 @@ def format_notes(plan: DeployPlan) -> list[str]:
         *(f"note: {each}" for each in plan.call_notes),
         *(f"warning: {each}" for each in (*plan.warnings, *plan.weakenings)),
     ]
+
+
+def summarise_changes(parts: Iterable[SectionDiff]) -> str:
+    sections = names_by_reason((each.name, _describe_change(each)) for each in parts)
+    return "; ".join(f"{change} {join_truncated(names)}" for change, names in sections.items())
 
 
 def _describe_change(section: SectionDiff) -> str:

@@ -8,6 +8,7 @@ from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import (
+    brief_text,
     by_site,
     data_warnings,
     impact,
@@ -25,6 +26,7 @@ from edge.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover import prediction
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -32,6 +34,7 @@ from edge.ctl.secrets import targets
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
 from edge.names import workload_of
+from edge.revision_diff import diff_revisions
 
 
 def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:
@@ -61,6 +64,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         call_notes=(*plan.call_notes, *(each.problem for each in planned.site_conflicts)),
     )
     plan = _add_replication(fleet, plan, data_input, sealed.newly_approved)
+    plan = _add_running_changes(plan, planned)
     plan = add_missing_labels(plan, deployment, planned.scheduling.nodes)
     unpublished = lan_clients.find_unpublished(before, deployment, fleet.snapshot.replicas)
     movable = (*planned.failover.movable_lan_workloads, *unpublished)
@@ -81,6 +85,19 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
         has_failed=planned.has_failed,
         uploader=request.uploader,
     )
+
+
+def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPlan:
+    """Note what changes for the devices if the newest revision, which the diff uses, has failed."""
+    before = planned.before
+    running = planned.running
+    if not (before and running and plan.is_new_version) or running.version == before.version:
+        return plan
+    after = overrides.without_records(planned.deployment)
+    parts = diff_revisions(overrides.without_records(running), after)
+    changes = brief_text.summarise_changes(parts) or "changes nothing"
+    note = f"compared with the running revision {running.version}, this {changes}"
+    return replace(plan, call_notes=(*plan.call_notes, note))
 
 
 def _known_notes(
