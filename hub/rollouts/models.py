@@ -52,6 +52,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     healthy: bool = False
     is_failing: bool = False
     """Whether the replica was started but does not stay healthy."""
+    is_outside_hours: bool = False
+    """Whether its operating hours keep it stopped, so that it cannot be tested."""
     proved: bool = False
     """Whether this replica passed its health checks on the new revision."""
     bad: bool = False

@@ -3,8 +3,8 @@
 A wave starts when the new revision has passed its health checks on every online device of the
 earlier waves, and there are enough signed health reports for the next wave's devices
 (`edge.rollout`). An operator's promote starts it regardless. Nothing is waited for beyond the
-deadline, except offline devices, their share of the disruption budget, and closed windows. A
-blue-green rollout is done only when the operator promotes it.
+deadline, except offline devices, their share of the disruption budget, closed windows and
+operating hours. A blue-green rollout is done only when the operator promotes it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -252,9 +252,22 @@ def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
         return False
+    if replicas_awaiting_hours(inputs):
+        return False
     is_closed = any(at != inputs.now for at in windows.values())
     is_active = bool(active_units(inputs, windows))
     return is_active or not (is_closed or offline_pending_replicas(inputs))
+
+
+def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:
+    """Return the updated replicas outside their operating hours, if no other is being tested."""
+    scope = inputs.scope
+    updated = [e for e in _awaited(inputs, inputs.memory.wave) if scope.has_new_revision(e)]
+    closed = [e for e in updated if e.is_outside_hours and e.running == scope.version]
+    if not closed:
+        return []
+    waiting = scope.with_dependants(each.slot for each in closed)
+    return closed if all(each.slot in waiting for each in updated) else []
 
 
 def active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:

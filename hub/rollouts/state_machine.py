@@ -268,6 +268,14 @@ def _wait_reason(inputs: RolloutInput) -> str:
     if not scope.units:
         pinned = f"no replica is on a device that can run revision {scope.version}"
         return pinned if scope.has_pinned else "no device runs this deployment yet"
+    return _describe_awaited_replicas(inputs)
+
+
+def _describe_awaited_replicas(inputs: RolloutInput) -> str:
+    scope = inputs.scope
+    if closed := progress.replicas_awaiting_hours(inputs):
+        replicas = join_truncated(f"{each.slot}: {each.reason}" for each in closed)
+        return f"waiting for operating hours, and continues by itself; {replicas}"
     is_checking = progress.awaits_health_checks(inputs)
     offline = [] if is_checking else progress.offline_pending_replicas(inputs)
     absent = (f"{e.missing_need} at {e.site}" if e.missing_need else e.node for e in offline)

@@ -160,7 +160,14 @@ def is_replica_failing(status: ReplicaStatus) -> bool:
 
 def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
-    return {(s.slot, s.version, s.healthy, s.proved, is_replica_failing(s)) for s in statuses}
+    return {
+        (s.slot, s.version, s.healthy, s.proved, is_replica_failing(s), _is_paused(s))
+        for s in statuses
+    }
+
+
+def _is_paused(status: ReplicaStatus) -> bool:
+    return status.state == "ready" and status.job is None
 
 
 def _unit(
@@ -179,6 +186,7 @@ def _unit(
     last = snapshot.current.last.get(holder.device) if holder else None
     if last is not None and last.ahead and failure is None:
         assigned = running  # the offline bundle may never have been applied
+    has_hours = newest.workloads_by_name[workload_of(slot)].hours is not None
     return RolloutReplica(
         slot=slot,
         node=name,
@@ -189,6 +197,7 @@ def _unit(
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
         is_failing=status is not None and is_replica_failing(status),
+        is_outside_hours=has_hours and status is not None and _is_paused(status),
         proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_reporting,

@@ -265,7 +265,9 @@ class ReconcilerCore(Struct, kw_only=True):
         probe = self.probes.active.get(record.process_key)
         sample = health.health_sample(status, record, probe.state if probe else None)
         # A paused replica is not tested; its bake time resumes with its active hours.
-        return replace(sample, is_healthy=False) if status.state == "ready" else sample
+        if status.state == "ready":
+            return replace(sample, is_healthy=False, is_paused=True)
+        return sample
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:
         before = {status.slot: status.restarts for status in self.statuses}

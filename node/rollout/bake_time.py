@@ -8,7 +8,7 @@ Rules (docs/adr/0011-rollouts.md):
   healthy by the deadline. It also fails if the device or daemon restarts three times,
   because the revision may be the cause.
 - The deadline counts from the revision's first start. Time spent pulling its image or waiting for a
-  secret, lease or maintenance window does not count.
+  secret, lease or maintenance window does not count. It restarts with the operating hours.
 - A failed revision is rolled back if there is a rollback target. Otherwise it keeps
   being retried, and may still pass.
 - A failure is reported until a newer revision has passed for the same replica.
@@ -100,6 +100,8 @@ class HealthSample(Struct, frozen=True, kw_only=True):
     consecutive_failures: int = 0
     """The number of exits and failed starts since the replica last ran stably."""
     is_job: bool = False
+    is_paused: bool = False
+    """Whether the replica is outside its operating hours."""
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
@@ -299,7 +301,9 @@ class BakeTracker(Struct):
         self, slot: str, version: int, sample: HealthSample | None, now: float
     ) -> _Timer:
         timer = self._timers.get(slot, _Timer(version=version))
-        if sample and sample.has_begun and timer.begun_at is None:
+        if sample and sample.is_paused:
+            timer = _Timer(version=version)
+        elif sample and sample.has_begun and timer.begun_at is None:
             timer = replace(timer, begun_at=now)
         is_healthy = sample is not None and sample.is_healthy
         timer = replace(timer, health=timer.health.observe(now, is_healthy=is_healthy))

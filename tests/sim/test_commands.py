@@ -423,3 +423,23 @@ def test_undo_of_a_paused_failure_keeps_the_healthy_site_serving(world) -> None:
     assert run(world, "rollout undo shop --yes --timeout 60s") == ExitCode.OK
     _, updated, undone = (each for each in world.container_runs if each.node == "n1")
     assert undone.ready_at <= updated.ended_at
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
+@pytest.mark.parametrize(
+    ("update_at", "fault", "budget"),
+    [(45, "", 1), (80, "", 1), (80, "", "100%"), (80, "crash", 1)],
+    ids=["closes in bake time", "closed", "whole wave", "bad revision"],
+)
+def test_a_rollout_waits_for_the_operating_hours(world, update_at, fault, budget) -> None:
+    web = SERVICE | {"every": "*", "hours": {"opens": "*/3 * * * *", "lasts": "1m"}}
+    rollout = {"healthy_for": "20s", "progress_deadline": "40s", "max_unavailable": budget}
+    assert deploy(world, {"web": web}) == ExitCode.OK
+    world.run(update_at)
+    web |= {"env": {"SIM_FAULT": fault}}
+    assert deploy(world, {"web": web}, rollout=rollout) == ExitCode.TIMED_OUT
+    assert any("operating hours" in each.text for each in world.trace.lines)
+    expected = ExitCode.ROLLOUT_FAILED if fault else ExitCode.OK
+    assert run(world, "rollout watch shop --timeout 6m") == expected
+    if budget == "100%":
+        assert [each.version for each in world.container_runs] == [1, 1, 2, 2]

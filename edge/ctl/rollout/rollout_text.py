@@ -354,7 +354,7 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
         case _ if unit.version != rollout.version:
             state = f"updating from {at}" if unit.version else "pending"
             return f"{state}{why}"
-        case _ if unit.healthy:
+        case _ if unit.healthy and not (unit.state == "ready" and unit.reason):
             baking = ", in bake time" if rollout.strategy else ""
             return f"{'completed' if unit.state == 'done' else 'healthy'}{baking}"
         case _:

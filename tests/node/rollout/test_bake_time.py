@@ -325,3 +325,12 @@ def test_state_round_trips(steps):
             msgspec.json.decode(BAKE_FILE.encode(tracker.state), type=BAKE_FILE.shape)
             == tracker.state
         )
+
+
+def test_the_deadline_restarts_with_the_operating_hours() -> None:
+    tracker = baking()
+    tracker.evaluate([HEALTHY], 0.0)
+    assert not tracker.evaluate([replace(STARTING, is_paused=True)], 100.0).failing
+    assert tracker.next_evaluation_time() is None
+    assert not tracker.evaluate([STARTING], 200.0).failing
+    assert tracker.evaluate([STARTING], 260.0).failing
