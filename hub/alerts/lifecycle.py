@@ -65,7 +65,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "job-failed": ("jobs failed in their last run", "edgectl ps"),
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
     "log-forwarding-failed": ("collectors do not receive all log lines", "edgectl ps"),
-    "metric-limit": ("series are beyond a limit", "edgectl metrics"),
+    "metric-limit": ("series crossed a limit", "edgectl metrics"),
     "metric-missing": ("series have no recent readings", "edgectl metrics"),
     "metrics-dropped": ("devices or parts of the hub have dropped readings", "edgectl doctor"),
     "metrics-delayed": (

@@ -18,7 +18,7 @@ from edge import names
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import devices, reboots, replicas, rollouts
 from edge.ctl.actions import secrets as secret_actions
-from edge.ctl.deploy.previews import data_warnings, plan_text
+from edge.ctl.deploy.previews import brief_text, data_warnings
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.logs import selection
 from edge.ctl.logs.formatting import LogFormatter
@@ -242,19 +242,20 @@ def _reboot(fleet: Fleet, name: str) -> Proposal:
 
 def _control(action: RolloutAction, fleet: Fleet, name: str) -> Proposal:
     prepared = rollouts.prepare_control(fleet, name, action)
+    result = f"The hub accepted the {action}. Go back to the dashboard to follow the rollout."
     return Proposal(
         title=f"{action.capitalize()} revision {prepared.order.target} of {name}",
         button=action.capitalize(),
         lines=[prepared.preview],
         back=f"/deployments/{name}",
         content=replace(prepared.order, issued_at=0.0),
-        submit=lambda _: rollouts.submit_control(fleet, prepared),
+        submit=lambda _: rollouts.submit_control(fleet, replace(prepared, result=result)),
     )
 
 
 def _undo(fleet: Fleet, name: str) -> Proposal:
     draft = rollouts.prepare_undo(fleet, name, None, is_yes=False)
-    lines = plan_text.format_plan(draft.plan).splitlines()
+    lines = brief_text.format_update(draft.plan).splitlines()
     if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
         lines.append(warning)
     # Sealing is random, so secrets are compared by name, recipient and version.

@@ -87,6 +87,15 @@ def test_a_new_revision_invalidates_a_preview(site, client):
     assert (site.calls, site.revision.version) == ([], 3)
 
 
+def test_undo_previews_only_what_changes(site, client):
+    for version in (2, 3):
+        workloads = (db(env={"ROUND": str(version)}), builders.workload("idle"))
+        assert not site.hub.submit(builders.deployment("shop", version, workloads=workloads))
+    lines = client.post("/preview", action="undo", target="shop")["preview"]["lines"]
+    assert any("ROUND" in line for line in lines)
+    assert not any("idle" in line for line in lines), lines
+
+
 def test_approval_needs_the_devices_id(site, client):
     device = DEVICES["n3"].id
     ticket = client.ticket("approve", "n3")
