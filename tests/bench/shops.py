@@ -10,6 +10,7 @@ import argparse
 import gc
 import os
 import resource
+import shutil
 import subprocess
 import tempfile
 import time
@@ -29,7 +30,8 @@ from tests.support import fake_devices, hubs, registries
 
 ROLES = ("server", "server", "till", "till")
 REPLICAS_PER_SHOP = 6
-SECONDS_MAX = {"first plan": 3.0, "plan of an update": 3.0, "secrets": 30.0}
+COLD_PLAN = "plan that first verifies all devices"
+SECONDS_MAX = {COLD_PLAN: 3.0, "first plan": 3.0, "plan of an update": 3.0, "secrets": 30.0}
 LINES_MAX = 20
 RATIO_MAX = 15.0
 CHANGED_SHOP = "s3"
@@ -136,7 +138,7 @@ def _measure_shops(count: int, rounds: int) -> Meter:
             shops.join(stage)
             wait_until("all devices know their peers", shops.is_whole)
         first = _write_manifest(meter, registry.name, "1")
-        _time_plan(meter, "plan that first verifies all devices", first, 1)
+        _time_cold_plan(meter, first, rounds)
         _deploy_with_secrets(meter, first, rounds)
         _time_plan(meter, "plan of an update", _write_manifest(meter, registry.name, "2"), rounds)
         _change_value(meter, shops, _write_manifest(meter, registry.name, "1", freezer="-30"))
@@ -162,6 +164,16 @@ def _time_plan(meter: Meter, what: str, path: str, rounds: int) -> None:
         with meter.step(what, "hub", "edgectl"):
             lines = list(_edgectl("plan", path))
         meter.note(f"{what}, output", len(lines), "lines")
+
+
+def _time_cold_plan(meter: Meter, path: str, rounds: int) -> None:
+    """Start each round with the operator's home as it was before any device was verified."""
+    home = meter.site.home
+    original = shutil.copytree(home, meter.site.folder / "cold-home")
+    for _ in range(rounds):
+        shutil.rmtree(home)
+        shutil.copytree(original, home)
+        _time_plan(meter, COLD_PLAN, path, 1)
 
 
 def _deploy_with_secrets(meter: Meter, path: str, rounds: int) -> None:
