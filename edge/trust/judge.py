@@ -41,9 +41,20 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
     accepted the document earlier and is not asking to run it.
     """
     try:
-        payload_type, body, signers = envelope.opened(data)
-        if not signers:
-            return Refused(reason="unsigned", problem="the document has no valid signature")
+        opened = envelope.opened(data)
+    except WireError as error:
+        return Refused(reason="malformed", problem=str(error))
+    return verify_opened(opened, data, ledger, now, is_held=is_held)
+
+
+def verify_opened(
+    opened: envelope.Opened, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool
+) -> Verdict:
+    """Finish `judge`, given the result of `envelope.opened` for ``data``."""
+    payload_type, body, signers = opened
+    if not signers:
+        return Refused(reason="unsigned", problem="the document has no valid signature")
+    try:
         document = documents.parse(payload_type, body)
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))

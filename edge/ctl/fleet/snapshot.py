@@ -255,7 +255,8 @@ class Snapshot:
 
         def verify_all() -> tuple[list[Rejection], tuple[str, ...]]:
             listing = self._source.hub.list_signed_documents(prefix)
-            rejected = list(filter(None, map(self._verify, listing)))
+            envelopes = self._store.signatures.check_ahead(listing)
+            rejected = list(filter(None, map(self._verify, envelopes)))
             return rejected, self._store.documents_missing_from_hub(prefix)
 
         rejected_before = dict(self.rejected)

@@ -5,16 +5,23 @@ bytes. Who may sign it, its version and its expiry are checked every time.
 """
 
 import hashlib
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
 
 import msgspec
 
 from edge import __version__, decoding, envelope, trust
 from edge.documents import codec
+from edge.errors import WireError
 from edge.trust import Ledger, Refused, Verdict
-from edge.trust.judge import apply_rules
+from edge.trust.judge import apply_rules, verify_opened
 from edge.trust.rule_input import VerificationInput
 
 MIN_UNSAVED_ENTRIES = 100  # fewer are checked faster than the file is written
+BATCH_SIZE = 128  # less than a page of a listing, so that the next page loads meanwhile
+MIN_ENVELOPES_PER_THREAD = 32  # about 5 ms of work; more threads would only wait for the GIL
 _HASH_PREFIX = f"{__version__}\n".encode()  # another release may check an encoding differently
 _ENVELOPE_DECODER = msgspec.json.Decoder(envelope.Envelope)
 
@@ -28,12 +35,23 @@ class SignatureCache:
         self._digests = dict(self._by_stream.values())
         """The hash of an envelope → the digest of its document."""
         self._unsaved = 0
+        self._opened: dict[bytes, envelope.Opened] = {}
+
+    def check_ahead(self, listing: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the envelopes for `verify`, after checking new signatures on several cores."""
+        remaining = iter(listing)
+        while batch := list(islice(remaining, BATCH_SIZE)):
+            self._opened = _open_in_parallel([e for e in batch if _hash(e) not in self._digests])
+            yield from batch
 
     def verify(self, data: bytes, ledger: Ledger, now: float, *, is_held: bool = False) -> Verdict:
         """Return the same verdict as `edge.trust.judge`."""
-        key = hashlib.blake2b(_HASH_PREFIX + data, digest_size=32).hexdigest()
+        key = _hash(data)
         if key not in self._digests:
-            verdict = trust.judge(data, ledger, now, is_held=is_held)
+            if opened := self._opened.pop(data, None):
+                verdict = verify_opened(opened, data, ledger, now, is_held=is_held)
+            else:
+                verdict = trust.judge(data, ledger, now, is_held=is_held)
             if not isinstance(verdict, Refused) and verdict.signers == _signers(_decode(data)):
                 self._by_stream[verdict.document.stream] = key, verdict.digest
                 self._digests[key] = verdict.digest
@@ -58,6 +76,30 @@ class SignatureCache:
         """Return the content of the cache's file, and count it as saved."""
         self._unsaved = 0
         return msgspec.json.encode(self._by_stream)
+
+
+def _open_in_parallel(envelopes: Sequence[bytes]) -> dict[bytes, envelope.Opened]:
+    """Check signatures in threads, as libsodium releases the GIL; do nothing if there are few."""
+    count = min(os.cpu_count() or 1, len(envelopes) // MIN_ENVELOPES_PER_THREAD)
+    if count <= 1:
+        return {}
+    from concurrent.futures import ThreadPoolExecutor  # most commands never need it
+
+    with ThreadPoolExecutor(count, "signatures") as pool:
+        parts = pool.map(_open_all, (envelopes[first::count] for first in range(count)))
+    return {data: opened for part in parts for data, opened in part.items()}
+
+
+def _open_all(envelopes: Iterable[bytes]) -> dict[bytes, envelope.Opened]:
+    opened = {}
+    for data in envelopes:
+        with suppress(WireError):  # `SignatureCache.verify` reports it
+            opened[data] = envelope.opened(data)
+    return opened
+
+
+def _hash(data: bytes) -> str:
+    return hashlib.blake2b(_HASH_PREFIX + data, digest_size=32).hexdigest()
 
 
 def _decode(data: bytes) -> envelope.Envelope:
