@@ -51,6 +51,8 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
     period = f"has been {state} since {_format_time(excursion.began_at)}"
     if ended_at:
         period = f"was {state} from {_format_time(excursion.began_at)} to {_format_time(ended_at)}"
+    elif excursion.repeated_at:
+        period += f", this time since {_format_time(excursion.repeated_at)}"
     period += " UTC (approximate times)" if excursion.is_approximate else " UTC"
     if excursion.is_interrupted:
         period += ", when its workload stopped"

@@ -59,6 +59,8 @@ class Excursion(Struct, frozen=True):
     """Whether the device had to estimate the time of one of its points."""
     is_interrupted: bool = False
     """Whether it ended because its workload stopped, and not with a reading."""
+    repeated_at: float = 0.0
+    """When the value last crossed the limit again, or 0."""
 
     def overlaps(self, since: float, until: float) -> bool:
         return self.began_at <= until and (not self.ended_at or self.ended_at >= since)
@@ -120,6 +122,7 @@ class ExcursionTracker(Struct):
         if self.excursions and new.began_at - self.excursions[-1].ended_at <= REPEAT_INTERVAL:
             old = self.excursions.pop()
             peak = self.limit.worst(old.peak, new.peak)
+            new = replace(new, repeated_at=new.began_at)
             new = replace(new, began_at=old.began_at, peak=peak, is_repeated=True)
             new = replace(new, is_approximate=old.is_approximate or new.is_approximate)
         self.excursions.append(new)

@@ -103,7 +103,8 @@ class SeriesAlerts(Struct, frozen=True):
         row = replace(row, limits=limits)
         if active := self.excursions.get(key):
             limit = active.limit
-            return replace(row, state=limit.side, limit=limit.value, since=active.began_at)
+            since = active.repeated_at or active.began_at
+            return replace(row, state=limit.side, limit=limit.value, since=since)
         if key in self.missing:
             return replace(row, state="missing", since=row.at + row.window)
         if row.value is not None and row.source in self.running:

@@ -36,6 +36,13 @@ def test_excursions(minutes, curve, periods, sign):
     assert all(each.peak == 2 * sign for each in tracker.excursions)
 
 
+def test_a_repeated_excursion_records_its_latest_crossing():
+    tracker = ExcursionTracker(MetricLimit("rule", "above", 1, 0, stale_after=300))
+    for minute, symbol in enumerate("_#__#__##"):
+        tracker.add(SeriesPoint(minute * 60, 60, *WINDOWS[symbol]))
+    assert (tracker.active.began_at, tracker.active.repeated_at) == (60, 7 * 60)
+
+
 def test_only_the_asterisk_is_a_wildcard():
     assert matches_sensor("room [1]/*?", "room [1]/a/b?")
     assert not matches_sensor("room [1]", "room 1")
