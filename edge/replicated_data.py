@@ -4,12 +4,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import control_labels
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.model.replication import CopyStatus, DataStatus
-from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import colocation, replicated, volumes
+from edge.names import NodeName, Slot, deployment_of, site_slot, workload_of
+from edge.placement import colocation, replicated, slot_kinds, volumes
 from edge.placement.replicated import Holder, Recovery
 from edge.text_utils import join_truncated
 from edge.units import format_duration
@@ -92,12 +93,24 @@ def find_replicated_units(
             slot = next(iter(owners), None)
             if slot is not None and places.get(Slot(slot), device.name) == device.name:
                 yield ReplicatedUnit(
-                    slot=slot,
+                    slot=_slot_before_stop(deployments, slot, device.site),
                     device=device,
                     copies=_current_copies(status, device),
                     is_behind=status.is_behind or not status.copies,
                     problem=status.problem,
                 )
+
+
+def _slot_before_stop(deployments: Mapping[str, Deployment], slot: str, site: str) -> str:
+    """Return a replica's usual ID. A stop clears `every`, so all sites then report ``NAME.1``."""
+    deployment = deployments.get(deployment_of(slot))
+    workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    if workload is None or slot_kinds.is_active(workload):
+        return slot
+    saved = control_labels.read_settings(workload, control_labels.STOPPED_LABEL)
+    if saved is None or saved.every != slot_kinds.ONE_REPLICA_PER_SITE:
+        return slot
+    return site_slot(deployment_of(slot), workload.name, site)
 
 
 def find_expected_units(

@@ -106,4 +106,6 @@ def _where(workload: Workload) -> str:
         return f"every {workload.every.rpartition('=')[2] or workload.every}{sites}"
     if workload.scale:
         return f"{workload.replicas} to {workload.scale.max} replicas{sites}"
+    if not workload.replicas:
+        return f"stopped{sites}"
     return f"{pluralise(workload.replicas, 'replica')}{sites}"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from edge.ctl.deploy.revisions import overrides
 from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
@@ -196,3 +197,12 @@ def test_a_site_with_one_device_is_advised_to_add_another():
     fleet.node("n3", site="elsewhere")
     assert "`replicate`" in fleet.problems()[0].advice
     assert fleet.findings() == [("replication", "problem")]
+
+
+@pytest.mark.parametrize(("every", "slot"), [("site", "notes/db~home"), ("", DB)])
+def test_a_stopped_replica_without_a_copy_keeps_its_name(every, slot):
+    fleet = ReplicatingFleet(primary(copies=()))
+    fleet.reported["n1"]["replicas"] = ()
+    workload = database(replicate=Replicate(), failover="available", every=every)
+    fleet.deploy(overrides.stop_workload(workload))
+    assert [each.subject for each in fleet.problems()] == [slot]
