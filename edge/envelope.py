@@ -35,8 +35,6 @@ A small device verifies that many in a second; eight per document would take fou
 TYPE_PREFIX = "application/vnd.tutti."
 EXCERPT_MAX = decoding.EXCERPT_MAX
 
-Opened = tuple[str, bytes, frozenset[str]]
-
 
 class Signature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A DSSE signature: ``keyid`` is the public key, ``sig`` 64 bytes in base64."""
@@ -101,7 +99,7 @@ def decode(data: bytes) -> Envelope:
     return _decode(data)[0]
 
 
-def opened(data: bytes) -> Opened:
+def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
     """Decode a signed envelope; return its payload type, payload and valid signers' keys."""
     envelope, body = _decode(data)
     return envelope.payload_type, body, _signers(envelope, body)

@@ -22,6 +22,9 @@ from edge.trust.ledger import Head, Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
+OpenedEnvelope = tuple[str, bytes, frozenset[str]]
+"""The payload type, the payload and the keys with a valid signature."""
+
 CLOCK_SKEW_MAX = 86_400.0
 """Seconds by which a signer's clock may be ahead; enough for local time mistaken for UTC."""
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
@@ -48,7 +51,7 @@ def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = Fal
 
 
 def verify_opened(
-    opened: envelope.Opened, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool
+    opened: OpenedEnvelope, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool
 ) -> Verdict:
     """Finish `judge`, given the result of `envelope.opened` for ``data``."""
     payload_type, body, signers = opened

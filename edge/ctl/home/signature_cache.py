@@ -16,7 +16,7 @@ from edge import __version__, decoding, envelope, trust
 from edge.documents import codec
 from edge.errors import WireError
 from edge.trust import Ledger, Refused, Verdict
-from edge.trust.judge import apply_rules, verify_opened
+from edge.trust.judge import OpenedEnvelope, apply_rules, verify_opened
 from edge.trust.rule_input import VerificationInput
 
 MIN_UNSAVED_ENTRIES = 100  # fewer are checked faster than the file is written
@@ -35,7 +35,7 @@ class SignatureCache:
         self._digests = dict(self._by_stream.values())
         """The hash of an envelope → the digest of its document."""
         self._unsaved = 0
-        self._opened: dict[bytes, envelope.Opened] = {}
+        self._opened: dict[bytes, OpenedEnvelope] = {}
 
     def check_ahead(self, listing: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the envelopes for `verify`, after checking new signatures on several cores."""
@@ -78,7 +78,7 @@ class SignatureCache:
         return msgspec.json.encode(self._by_stream)
 
 
-def _open_in_parallel(envelopes: Sequence[bytes]) -> dict[bytes, envelope.Opened]:
+def _open_in_parallel(envelopes: Sequence[bytes]) -> dict[bytes, OpenedEnvelope]:
     """Check signatures in threads, as libsodium releases the GIL; do nothing if there are few."""
     count = min(os.cpu_count() or 1, len(envelopes) // MIN_ENVELOPES_PER_THREAD)
     if count <= 1:
@@ -90,7 +90,7 @@ def _open_in_parallel(envelopes: Sequence[bytes]) -> dict[bytes, envelope.Opened
     return {data: opened for part in parts for data, opened in part.items()}
 
 
-def _open_all(envelopes: Iterable[bytes]) -> dict[bytes, envelope.Opened]:
+def _open_all(envelopes: Iterable[bytes]) -> dict[bytes, OpenedEnvelope]:
     opened = {}
     for data in envelopes:
         with suppress(WireError):  # `SignatureCache.verify` reports it
