@@ -22,7 +22,7 @@ PARTS = {
     for text in SCRIPT.split("\n## ")[1:]
 }
 RANDOM = re.compile(r"[0-9a-f]{12,}|^[\w-]{43}$")
-VARYING_PATH = re.compile(r"(_at|\.(at|since|until|last_seen))$")
+VARYING_PATH = re.compile(r"(_at|\.(at|since|until|last_seen|took))$")
 Result = tuple[int, str, str]
 
 
