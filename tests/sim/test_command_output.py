@@ -94,3 +94,17 @@ def test_a_deploy_after_a_rollback_names_the_changes_that_it_repeats(world) -> N
     assert deploy(world, {"web": web | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
     assert deploy(world, {"web": web}, rollout=ROLLOUT) == ExitCode.OK
     assert "stop_after" in last_output(world)
+
+
+@pytest.mark.parametrize("command", ["deploy app/compose.yaml", "apply app"])
+def test_only_the_external_secrets_that_are_not_set_are_asked_for(world, command) -> None:
+    Path("app").mkdir()
+    Path("app/compose.yaml").write_text(
+        f"name: shop\nservices:{COMPOSE_SERVICE.format(1)}    secrets: [old, new]\n"
+        "secrets: {old: {external: true}, new: {external: true}}"
+    )
+    Path("value").write_text("password")
+    assert run(world, "secret set shop/old --from-file value") == ExitCode.OK
+    run(world, f"{command} --yes --timeout 5s")
+    assert "secret set shop/new" in last_output(world)
+    assert "secret set shop/old" not in last_output(world)

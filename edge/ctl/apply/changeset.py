@@ -249,6 +249,8 @@ def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> Co
     # These go last, so that no rejected document leaves an address changed but unconfirmed.
     networks = address_changes.new_documents(change.addresses)
     _submit_and_report(fleet, (*documents, *change.deletions, *networks))
+    for draft in change.drafts:
+        submission.report_missing_secrets(fleet, draft)
     error = address_changes.confirm_changes(fleet, change.addresses, timeout)
     if change.addresses:
         report = str(error) if error else address_changes.summarise_sites(fleet, change.addresses)

@@ -52,7 +52,9 @@ def convert_and_validate(
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files and notices."""
     result, parsed = _load_with_fallback(text, file, files, options)
-    parsed = replace(parsed, notices=(*result.notices, *parsed.notices))
+    # The plan names the secrets that the fleet lacks, as it does for any manifest.
+    notices = (each for each in result.notices if each not in result.secret_hints)
+    parsed = replace(parsed, notices=(*notices, *parsed.notices))
     return builds.with_secret_defaults(parsed, result.variables)
 
 

@@ -84,6 +84,10 @@ class Notice(msgspec.Struct, frozen=True):
     at: YamlCursor
 
 
+class SecretHint(Notice, frozen=True):
+    """A notice on how to set an external secret, which the fleet may already have."""
+
+
 class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
     """A secret whose value comes from the Compose project, as a file or as text."""
 

@@ -29,6 +29,7 @@ from edge.ctl.compose.models import (
     InlineConfig,
     ManifestField,
     ProjectFiles,
+    SecretHint,
     SecretSource,
     Translation,
     VolumeMapping,
@@ -97,6 +98,8 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     reading: str = ""
     """The reading that the file chooses, or ""."""
     reading_differences: tuple[str, ...] = ()
+    secret_hints: tuple[str, ...] = ()
+    """Those of `notices` that come from a `SecretHint`."""
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -260,6 +263,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         swarm=swarm.placements,
         notices=tuple(notices),
         secrets=tuple(secrets),
+        secret_hints=diagnostics.format_notices(e for e in tagged if isinstance(e[1], SecretHint)),
         reading_differences=diagnostics.format_reading_differences(tagged),
         files=_inline_files([item for _, item in tagged]),
     )

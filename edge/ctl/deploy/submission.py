@@ -74,6 +74,10 @@ def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
     submit_without_duplicates(fleet, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     fleet.ui.print_message(f"{deployment.name}: revision {deployment.version} {state}")
+    report_missing_secrets(fleet, draft)
+
+
+def report_missing_secrets(fleet: Fleet, draft: PreparedDeploy) -> None:
     for title, command in targets.describe_missing(draft.secret_changes.missing).items():
         fleet.ui.print_message(f"  waiting for secret {title}: run `{command}`")
 

@@ -13,6 +13,7 @@ from edge.ctl.compose.models import (
     InlineConfig,
     ManifestField,
     Notice,
+    SecretHint,
     SecretSource,
     Translation,
 )
@@ -56,7 +57,7 @@ def _configs(service: ComposeService) -> Iterator[Translation]:
             secret = syntax.to_manifest_name(f"{name}-config" if name in project.secrets else name)
             yield ManifestField(("secrets", secret), path, at)
             command = f"edgectl secret set {project.name}/{secret} --from-file FILE"
-            yield Notice(f"set this config's content with: {command}", at)
+            yield SecretHint(f"set this config's content with: {command}", at)
         else:
             raise source.error("this config has no source: write `file: …` or `content: …`")
 
@@ -89,7 +90,7 @@ def _secrets(service: ComposeService) -> Iterator[Translation]:
             command = f"edgectl secret set {project.name}/{secret}"
             if per := stack_files.text_at(project.split_secrets.get(secret), "per"):
                 command += f" --{per} NAME"
-            yield Notice(f"set this secret's value with: {command}", at)
+            yield SecretHint(f"set this secret's value with: {command}", at)
 
 
 def _is_on_device(project: ComposeProject, file: YamlCursor) -> bool:

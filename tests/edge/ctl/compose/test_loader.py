@@ -138,3 +138,12 @@ def test_a_variable_that_is_not_utf_8_is_reported_at_its_line(folder, monkeypatc
     with pytest.raises(ManifestError) as caught:
         manifests.load_manifest(path)
     assert f"{path}:4" in str(caught.value)
+
+
+@pytest.mark.parametrize("key", ["secrets", "configs"])
+def test_only_convert_assumes_that_an_external_secret_is_not_set(folder, key):
+    path = folder / "compose.yaml"
+    path.write_text(f"services:\n w:\n  image: a.b/c\n  {key}: [a]\n{key}:\n a:\n  external: true")
+    (hint,) = manifests.convert_compose(path, DEFAULT_COMPOSE_OPTIONS).notices
+    assert "edgectl secret set my-home/a" in hint
+    assert not manifests.load_manifest(path).notices
