@@ -282,16 +282,19 @@ def _describe_limits(rollout: Rollout) -> str:
 
 
 def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    changed = Counter(each.workload for each in plan.changes if each.order)
+    changed = {each.workload for each in plan.changes if each.order}
     placed = Counter(each.workload for each in plan.changes if each.node)
-    for name, count in sorted(changed.items()):
+    for name in sorted(changed):
         workload = inputs.new_workloads[name]
         rollout = inputs.rollout_settings
         unset = inputs.unset_secrets(workload)
         if unset and rollout is None:  # the hub places neither new nor old replica
             yield f"{name}: stops now, and starts when secret {join_truncated(unset)} is set"
             continue
-        own = (each for each in plan.changes if each.order and each.workload == name)
+        old_run = inputs.old_workloads.get(name, workload).run
+        if old_run and old_run.is_once:  # it serves nobody
+            continue
+        own = [each for each in plan.changes if each.order and each.workload == name]
         update = _order_on_devices(inputs, name, own)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
@@ -299,7 +302,8 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             note = f"; needs {units.format_exact_size(memory)} more memory during the update"
             yield f"{name}: no downtime (start-first: {update.why}){note if memory else ''}"
             continue
-        at_once = _max_unavailable(plan, rollout, count)
+        largest_wave = max(Counter(each.wave for each in own).values())
+        at_once = _max_unavailable(plan, rollout, largest_wave)
         if not at_once:
             yield f"{prefix}: the old replica is never replaced, as max_unavailable is 0"
             continue

@@ -5,7 +5,7 @@ import pytest
 
 from edge import secret_files
 from edge.ctl.deploy.previews import impact
-from edge.model import MIB, Health, Port, Resources, Serve, Volume
+from edge.model import MIB, Health, Port, Resources, Run, Serve, Volume
 from edge.names import NodeName, Slot
 from edge.placement import Held
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE, stops_first
@@ -326,3 +326,14 @@ def test_image_volume_stops_first_and_older_devices_are_a_warning(upgraded):
     plan = plan_in_place(inputs, 3)
     assert [each.order for each in plan.changes].count("stop-first") == upgraded
     assert len(plan.warnings) == (upgraded < 3)
+
+
+def test_no_more_replicas_are_down_at_once_than_the_largest_wave_has():
+    after = next_version(web(), order="stop-first", max_unavailable=Limit(share=10_000))
+    (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
+    assert "1 of 3 replicas keep serving" in message
+
+
+def test_a_job_that_runs_once_has_no_downtime():
+    before, after = (version(n, web(run=Run(), env={"N": str(n)})) for n in (1, 2))
+    assert plan_in_place(impact_input(before, after, *THREE), 3).losses == ()
