@@ -63,7 +63,7 @@ class Prediction(msgspec.Struct, frozen=True):
 
     @property
     def lines(self) -> list[str]:
-        """Return the lines that a deploy preview shows."""
+        """Return the text and any warning."""
         return [self.text, f"warning: {self.warning}"] if self.warning else [self.text]
 
 
@@ -78,6 +78,37 @@ def describe_failover(inputs: FailoverInput) -> tuple[Prediction, ...]:
         for workload in inputs.deployment.workloads
         for each in _describe_workload(inputs, workload, placed.get(workload.name, []))
     )
+
+
+def merge_texts(predictions: Sequence[Prediction]) -> list[str]:
+    """Return one line for all workloads and sites that have the same outcome."""
+    sites: dict[tuple[str, str], list[str]] = {}
+    for each in (each for each in predictions if each.workload):
+        text = each.text.removeprefix(f"{each.workload}: ")
+        outcome = text.removeprefix(f"at {each.site}, ")
+        sites.setdefault((each.workload, outcome), []).append(each.site if outcome != text else "")
+    workloads = names_by_reason(
+        (workload, f"at {' and '.join(names)}, {outcome}" if any(names) else outcome)
+        for (workload, outcome), names in sites.items()
+    )
+    return [
+        *(f"{', '.join(names)}: {text}" for text, names in workloads.items()),
+        *(each.text for each in predictions if not each.workload),
+    ]
+
+
+def merge_warnings(predictions: Sequence[Prediction]) -> list[str]:
+    """Return each warning once. Workloads at the same two-device sites share theirs."""
+    warnings = []
+    sites: dict[str, list[str]] = {}
+    for each in predictions:
+        if each.warning == _split_warning(each.workload):
+            sites.setdefault(each.workload, []).append(each.site)
+        elif each.warning:
+            warnings.append(each.warning)
+    workloads = names_by_reason((name, join_truncated(at)) for name, at in sites.items())
+    warnings += (_split_warning(", ".join(names), at) for at, names in workloads.items())
+    return list(dict.fromkeys(warnings))
 
 
 def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
@@ -164,13 +195,17 @@ def _on_site(site: SiteSnapshot, moves: str, workload: Workload, *, can_move: bo
         return Prediction(moves)
     size = len(site.nodes)
     if size == TWO_DEVICE_SITE_SIZE:
-        warning = (
-            "with only two devices, a network split looks like a failure,"
-            f" so both may run {workload.name} until the split ends"
-        )
-        return Prediction(moves, warning)
+        return Prediction(moves, _split_warning(workload.name))
     needs = f"needs {min_devices_for_failover(size)} of {size} devices connected"
     return Prediction(f"{moves}; {needs}, and may run twice during a network split")
+
+
+def _split_warning(workloads: str, sites: str = "") -> str:
+    at = f" at {sites}" if sites else ""
+    return (
+        f"with only two devices{at}, a network split looks like a failure,"
+        f" so both may run {workloads} until the split ends"
+    )
 
 
 def _describe_strict(site: SiteSnapshot, moves: str, *, can_move: bool) -> str:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy.previews import by_site, network_policy, plan_text
 from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.failover import prediction
 from edge.revision_diff import SectionDiff
 from edge.text_utils import join_truncated, names_by_reason, pluralise
 
@@ -54,7 +55,7 @@ def _describe_change(section: SectionDiff) -> str:
 
 def _without_known_notes(plan: DeployPlan) -> DeployPlan:
     known = plan.known_notes
-    warnings = {each.warning for each in plan.prospects if each.warning and each.text in known}
+    warnings = prediction.merge_warnings([each for each in plan.prospects if each.text in known])
     return replace(
         plan,
         notes=tuple(each for each in plan.notes if each not in known),

@@ -151,14 +151,15 @@ def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     mounted = volumes.all_named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
     targets |= {target for each in inputs.after.workloads for target in each.mounts}
-    for workload in inputs.old_workloads.values():
-        dropped = volumes.named_volumes(workload) - mounted
-        for volume in workload.volumes:
-            if volume.source in dropped and volume.target in targets:
-                yield (
-                    f"{volume.target} no longer has the data of volume {volume.source};"
-                    " that volume is kept on the device (see `edgectl volumes`)"
-                )
+    problems = (
+        (workload.name, f"{volume.target} no longer has the data of volume {volume.source}")
+        for workload in inputs.old_workloads.values()
+        for volume in workload.volumes
+        if volume.source in volumes.named_volumes(workload) - mounted and volume.target in targets
+    )
+    for problem, names in names_by_reason(problems).items():
+        kept = "that volume is kept on the device (see `edgectl volumes`)"
+        yield f"{join_truncated(names)}: {problem}; {kept}"
 
 
 def _nested(inputs: ImpactInput) -> Iterator[str]:

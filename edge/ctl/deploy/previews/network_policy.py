@@ -58,16 +58,19 @@ def diff_connections(
 
 
 def format_connections(calls: tuple[NetworkPolicyChange, ...], name: str) -> tuple[str, ...]:
-    """Format allowed connections for the user, grouping the clients of each service."""
+    """Format allowed connections for the user, grouping services that have the same clients."""
     callers: dict[tuple[ReplicaChangeKind, str, str], list[str]] = {}
     for call in calls:
         ports = "all ports" if policy.ALL_PORTS in call.ports else join_truncated(call.ports)
         key = (call.kind, _short(call.service, name), ports)
         callers.setdefault(key, []).append(_short(call.caller, name))
+    services: dict[tuple[ReplicaChangeKind, tuple[str, ...], str], list[str]] = {}
+    for (kind, service, ports), names in callers.items():
+        services.setdefault((kind, tuple(names), ports), []).append(service)
     return tuple(
-        CONNECTION_MESSAGES[kind].format(who=join_truncated(names), service=service, ports=ports)
-        for kind in CONNECTION_MESSAGES
-        for (call_kind, service, ports), names in callers.items()
+        message.format(who=join_truncated(clients), service=", ".join(names), ports=ports)
+        for kind, message in CONNECTION_MESSAGES.items()
+        for (call_kind, clients, ports), names in services.items()
         if call_kind == kind
     )
 

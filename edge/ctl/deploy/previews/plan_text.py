@@ -6,6 +6,7 @@ from typing import Any
 from edge import units
 from edge.ctl.deploy.previews import by_site, network_policy
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload
+from edge.ctl.failover import prediction
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
@@ -136,7 +137,8 @@ def _location(before: str, node: str) -> str:
 
 def format_failover(plan: DeployPlan) -> list[str]:
     """Return the deploy preview's lines about failover and new quorum members (voters)."""
-    lines = [f"voters: {each}" for each in plan.voters]
-    for prediction in plan.prospects:
-        lines += prediction.lines
-    return lines
+    return [
+        *(f"voters: {each}" for each in plan.voters),
+        *prediction.merge_texts(plan.prospects),
+        *(f"warning: {each}" for each in prediction.merge_warnings(plan.prospects)),
+    ]

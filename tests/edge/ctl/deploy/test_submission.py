@@ -247,3 +247,14 @@ def test_a_shared_reason_is_printed_once():
             draft(hopeless=("a", "b"), unplaced_summary=unplaced), allow_unplaced=False
         )
     assert [str(caught.value).count(each) for each in ("port 80", "a.1", "b.1")] == [1, 1, 1]
+
+
+def test_services_with_the_same_clients_and_ports_share_a_line(capsys):
+    calls = tuple(
+        NetworkPolicyChange(kind="new", caller="shop/*", service=f"web/{name}", ports=(port,))
+        for name, port in {"api": "80", "db": "5432", "ui": "80"}.items()
+    )
+    confirmation.confirm_deploy(draft(calls=calls, parts=()), is_yes=True)
+    shared, own = capsys.readouterr().err.splitlines()
+    assert "api, ui on 80" in shared
+    assert "db on 5432" in own

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy.previews import by_site, plan_text
+from edge.ctl.deploy.previews import brief_text, by_site, plan_text
 from edge.ctl.deploy.previews.plan import make_deploy_plan
 from edge.ctl.failover import prediction
 from tests.support import builders as a
@@ -61,3 +61,21 @@ def test_summary_shortens_the_approvals_but_keeps_every_note_on_a_secret():
     text = plan_text.format_plan(plan)
     assert all(each in text for each in notes)
     assert approvals[-1] not in text
+
+
+def test_workloads_and_sites_that_fail_over_alike_share_a_line_but_not_a_json_entry():
+    workloads = (a.workload(name, every="site", failover="available") for name in ("db", "ui"))
+    stack = replace(version(1, *workloads), together=True)
+    sites = ("pair", "pair", "kiosk", "stall")
+    nodes = tuple(replace(view(f"n{n}"), site=site) for n, site in enumerate(sites))
+    placed = placement.assign([stack], nodes, {})
+    inputs = prediction.FailoverInput(deployment=stack, nodes=nodes, places=placed.places)
+    plan = make_deploy_plan(None, stack, placed, {})
+    plan = replace(plan, prospects=prediction.describe_failover(inputs))
+    lines = plan_text.format_failover(plan)
+    assert all("db, ui" in line for line in lines)
+    named = [{site for site in sites if site in line} for line in lines]
+    assert named == [{"kiosk", "stall"}, {"pair"}, {"pair"}]
+    assert len(plan_text.plan_to_json(plan)["prospects"]) == 6
+    repeated = replace(plan, known_notes=frozenset(each.text for each in plan.prospects))
+    assert brief_text.format_notes(repeated) == lines[-1:]

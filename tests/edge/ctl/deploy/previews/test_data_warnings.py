@@ -117,3 +117,15 @@ def test_a_volume_above_the_image_volume_is_a_warning(path, count):
 def test_warns_if_a_starting_replica_has_its_data_on_an_unavailable_device(down, count):
     service = database(failover="available")
     assert len(warnings(service, stored=(NAMED,), unavailable=frozenset({down}))) == count
+
+
+def test_a_renamed_volume_has_one_warning_that_names_its_workloads():
+    def stack(source):
+        mounts = (Volume(source=source, target="/data"),)
+        workloads = tuple(builders.workload(name, volumes=mounts) for name in ("api", "ui"))
+        return builders.deployment(workloads=workloads)
+
+    inputs = ImpactInput(before=stack("old"), after=stack("new"), nodes={})
+    planned = plan.make_deploy_plan(inputs.before, inputs.after, placement.Placement(places={}), {})
+    (warning,) = data_warnings.add_data_warnings(planned, inputs, ()).warnings
+    assert warning.startswith("api, ui:")
