@@ -120,16 +120,54 @@ def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Ite
             yield f"updating the file of {listed}{pace}, without a restart or a signal"
 
 
-def describe_success(deployment: Deployment, workloads: Collection[str]) -> str:
-    """Describe a finished rotation. Health says nothing about a file that was never read."""
-    commands = [
-        f"`edgectl restart {deployment.name}/{name}`"
+def login_warnings(
+    deployment: Deployment, secret: str, users: Iterable[ReplicaRow]
+) -> Iterator[str]:
+    """Warn if devices log in to a broker with a new value that the broker may not have loaded."""
+    stale = join_truncated(_needing_restart(deployment, users))
+    if not stale:
+        return
+    for workload in deployment.workloads:
+        logins = [(each.password_secret, "readings") for each in workload.collect]
+        if workload.run:
+            logins.append((workload.run.password_secret, "triggers"))
+        for lost in sorted({lost for name, lost in logins if name == secret}):
+            yield (
+                f"warning: devices log in to the broker with the new value, so the {lost} of"
+                f" {workload.name} stop until the broker loads it too; nothing restarts {stale}"
+            )
+
+
+def _needing_restart(deployment: Deployment, users: Iterable[ReplicaRow]) -> list[str]:
+    """Return the workloads of ``users`` that get a new file without a restart or a signal."""
+    workloads = {row.workload for row in users}
+    return [
+        name
         for name, each in rules.services_with_secrets(deployment).items()
         if name in workloads and not (each.reload or rules.recreates_container(each))
     ]
+
+
+def describe_success(
+    deployment: Deployment, users: Collection[ReplicaRow], replicas: Iterable[ReplicaRow]
+) -> str:
+    """Describe a finished rotation. Health says nothing about a file that was never read.
+
+    ``users`` are those of ``replicas`` that got a new value. The advice restarts no others.
+    """
+    rotated = {row.replica for row in users}
+    partly_rotated = {row.workload for row in replicas if row.node and row.replica not in rotated}
+    stale = _needing_restart(deployment, users)
+    targets = dict.fromkeys(
+        row.replica if row.workload in partly_rotated else row.workload
+        for row in users
+        if row.workload in stale
+    )
+    commands = [f"`edgectl restart {deployment.name}/{each}`" for each in targets]
     if not commands:
         return "the replicas are healthy with the new value"
     return (
         "the file is updated, but a program that reads it only at startup still uses the old"
-        f" value; run {' and '.join(commands)}, or set `reload` for future changes"
+        f" value; run {join_truncated(commands, MAX_REPLICAS_SHOWN)},"
+        " or set `reload` for future changes"
     )

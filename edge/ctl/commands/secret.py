@@ -131,7 +131,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
         if deployment is not None:
             users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
             if users and is_waiting:
-                _wait_for_rotation(fleet, deployment, users, timeout)
+                _wait_for_rotation(fleet, deployment, users, replicas, timeout)
 
 
 @secret.command()
@@ -243,6 +243,9 @@ def _report_rotation(
     affected = _replicas_using(fleet, deployment, sent, replicas)
     for line in rotation_status.describe_effects(deployment, affected):
         terminal.print_message(line)
+    for name in sorted({secret_values.secret_of(each).partition("/")[2] for each in sent}):
+        for line in rotation_status.login_warnings(deployment, name, affected):
+            terminal.print_message(line)
     _require_delivered(result)
     names = set(result.sealed)  # with unchanged values, so that a repeated command checks them too
     _check_older_users(fleet, deployment, names, is_waiting=is_waiting)
@@ -294,13 +297,17 @@ def _require_not_running(fleet: Fleet, name: str) -> None:
 
 
 def _wait_for_rotation(
-    fleet: Fleet, deployment: Deployment, users: Sequence[ReplicaRow], timeout: float | None
+    fleet: Fleet,
+    deployment: Deployment,
+    users: Sequence[ReplicaRow],
+    replicas: Sequence[ReplicaRow],
+    timeout: float | None,
 ) -> None:
     workloads = {row.workload for row in users}
     slots = {row.slot for row in users}
     step = Rotation(deployment=deployment, workloads=workloads, slots=slots)
     watch.wait_for_revision(fleet, [step], timeout)
-    result = rotation_status.describe_success(deployment, workloads)
+    result = rotation_status.describe_success(deployment, users, replicas)
     terminal.print_message(f"{deployment.name}: {result}")
 
 

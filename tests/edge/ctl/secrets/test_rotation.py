@@ -13,6 +13,7 @@ from edge.ctl.waiting import loop
 from edge.ctl.waiting.deploy import DeploymentRows, Rotation, deploy_steps
 from edge.ctl.waiting.operation import Steps
 from edge.health import FleetRows
+from edge.model.metrics import Collect
 from node.rollout.secret_rotation import SecretPin, SecretRotation
 from tests.support import builders as a
 from tests.support.health import doctor_findings
@@ -112,5 +113,24 @@ def test_compose_deploy_waits_for_the_rotation(is_new, state, code):
 )
 def test_success_suggests_a_restart_if_nothing_loads_the_file(target, reload, needs_restart):
     workload = a.workload(secrets={"pw": target}, reload=reload)
-    text = rotation_status.describe_success(a.deployment(workloads=(workload,)), {"web"})
-    assert ("edgectl restart web/web" in text) == needs_restart
+    rows = [row("current")]
+    text = rotation_status.describe_success(a.deployment(workloads=(workload,)), rows, rows)
+    assert ("edgectl restart web/web`" in text) == needs_restart
+
+
+def test_the_suggested_restart_leaves_out_sites_whose_value_is_unchanged():
+    deployment = a.deployment(workloads=(a.workload(secrets={"pw": "/pw"}, every="site"),))
+    rows = [row("current", replica=f"web~{site}") for site in ("north", "south")]
+    text = rotation_status.describe_success(deployment, rows[:1], rows)
+    assert "`edgectl restart web/web~north`" in text
+    assert text.count("edgectl restart") == 1
+
+
+@pytest.mark.parametrize(
+    ("secret", "reload", "count"), [("pw", "", 1), ("pw", "SIGHUP", 0), ("other", "", 0)]
+)
+def test_warns_if_collect_gets_a_password_that_the_broker_does_not_load(secret, reload, count):
+    collect = Collect("mqtt://web/a", {"t": "."}, username="me", password_secret="pw")
+    workload = a.workload(secrets={"pw": "/pw", "other": "/o"}, reload=reload, collect=(collect,))
+    deployment = a.deployment(workloads=(workload,))
+    assert len([*rotation_status.login_warnings(deployment, secret, [row("current")])]) == count
