@@ -169,7 +169,7 @@ def has_enough_missed_probes(check: PeerFailureCheck, paths: frozenset[NetworkPa
 
 
 def describe_missed_probes(check: PeerFailureCheck, silent_for: float) -> str:
-    """Describe why a device is considered dead or suspect."""
+    """Describe why a device is considered dead or suspect. The text is shown long afterwards."""
     labels: dict[NetworkPathKind, str] = {
         "direct": "directly",
         "peer": "through neighbours",
@@ -178,4 +178,4 @@ def describe_missed_probes(check: PeerFailureCheck, silent_for: float) -> str:
     misses = check.unanswered
     tries = [f"{misses[via]} {label}" for via, label in labels.items() if misses.get(via)]
     summary = ", ".join(tries) or "none yet"
-    return f"silent for {silent_for:.1f} s; unanswered probes: {summary}"
+    return f"detected in {silent_for:.1f} s; unanswered probes: {summary}"

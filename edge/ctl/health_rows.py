@@ -131,7 +131,8 @@ def _broker_problem(fleet: Fleet) -> str:
         with http_client.HubConnection(address, context) as connection:
             connection.open()
     except EdgeError as error:
-        return str(error)
+        # The TLS probe borrows the HTTP client, whose errors name its own scheme.
+        return str(error).replace("https://", f"{url.partition('://')[0]}://")
     return ""
 
 

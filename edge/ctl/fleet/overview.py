@@ -10,6 +10,7 @@ from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
+from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
@@ -98,7 +99,9 @@ def summarise(
         ok=not (problems or has_alert or any(each.state in {"above", "below"} for each in series)),
         stale=any(each.kind in STALE_KINDS for each in problems),
         problems=tuple(map(_other_problem, sorted(others, key=lambda e: e.severity != "error"))),
-        devices=_sort(_device(row, by_device[name]) for name, row in rows.devices.items()),
+        devices=_sort(
+            _device(row, by_device[name], rows.trusted_now) for name, row in rows.devices.items()
+        ),
         deployments=_sort(
             _deployment(name, verified.get(name), replicas[name], by_deployment[name])
             for name in names
@@ -177,11 +180,14 @@ def _alert(row: AlertRow) -> Item:
     return Item(name=row.kind, state="active", ok=is_reminder(row), detail=row.text)
 
 
-def _device(row: NodeRow, problems: Sequence[Problem]) -> Item:
+def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:
     fault = next((each.summary for each in problems if each.code != row.state), "")
     fault = fault.removeprefix(f"{row.name}: ")
     if row.state not in {"ready", *INTENDED_STATES}:
-        return Item(name=row.name, state=row.state, ok=not problems, detail=row.reason or fault)
+        detail = row.reason or fault
+        if row.state in DOWN_STATES and (age := tables.format_age(row.last_seen, now)):
+            detail = "; ".join(filter(None, (f"last seen {age} ago", detail)))
+        return Item(name=row.name, state=row.state, ok=not problems, detail=detail)
     return Item(
         name=row.name, state="degraded" if problems else row.state, ok=not problems, detail=fault
     )

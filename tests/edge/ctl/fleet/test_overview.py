@@ -213,3 +213,10 @@ def test_a_former_original_does_not_mean_that_the_replica_has_no_data(is_replica
 def test_an_undelivered_secret_names_the_lasting_remedy():
     (problem,) = find_problems(replace(HEALTHY, undelivered_secrets={"web/key": ["n1"]}))
     assert "takers" in problem.advice
+
+
+@pytest.mark.parametrize("state", ["dead", "offline"])
+def test_a_device_that_is_down_shows_when_it_was_last_seen(state):
+    node = replace(NODE, state=state, last_seen=a.NOW - 600, reason="says n2")
+    (item,) = summarise(nodes=[node]).devices
+    assert all(each in item.detail for each in ("10m", "says n2"))
