@@ -133,6 +133,7 @@ class Kind(Enum):
     VOLUME_DIVERGED = _Names("volumes", "data-left-behind")
     VOLUME_DETACHED = _Names("volumes")
     REPLICATION_LAG = _Names("replication", "replication-lag")
+    NO_COPY = _Names("replication", "replication-lag")
     REPLICATION_BLOCKED = _Names("replication", "replication-lag")
     """All online neighbours have too many diverged volumes, so waiting does not help."""
     FIRST_SYNC = _Names("replication", "replication-lag")

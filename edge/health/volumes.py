@@ -129,7 +129,9 @@ def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind | None:
         return Kind.REPLICATION_BLOCKED
     if not unit.is_behind:
         return None
-    return Kind.FIRST_SYNC if unit.is_syncing_first_copy else Kind.REPLICATION_LAG
+    if unit.is_syncing_first_copy:
+        return Kind.FIRST_SYNC
+    return Kind.REPLICATION_LAG if unit.copies else Kind.NO_COPY
 
 
 def check_moves(rows: FleetRows) -> Iterator[Problem]:

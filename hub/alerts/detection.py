@@ -38,6 +38,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.REPLICA_UNHEALTHY: 30.0,
     Kind.REPLICA_UNSCHEDULABLE: 5 * MINUTE,  # the operator may fix it first
     Kind.REPLICATION_LAG: 2 * MINUTE,  # to choose a standby after a deploy, a failover or a move
+    Kind.NO_COPY: 2 * MINUTE,
     Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume
 }
 """Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""

@@ -93,7 +93,6 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     upgrade = report.upgrade if report else None
     member = view.ledger.members[device.device]
     document = view.ledger.nodes.get(device.device)
-    issued = (each.issued_at for each in view.issued.get(device.name, ()))
     return structs.replace(
         brief_node_row(view, device),
         labels=dict(sorted(device.labels.items())),
@@ -108,7 +107,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         approved_scopes=tuple(sorted(approvers(view.ledger, device.device))),
         node_version=document.version if document else 0,
         held={each.stream: each.version for each in device.held},
-        joined_at=min(issued, default=0.0),
+        joined_at=view.join_time(device),
         version=device.agent_version,
         former_slots=tuple(view.former_slots.get(device.name, ())),
         upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,

@@ -91,6 +91,12 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """Volumes that stay on a device although their replica is assigned to another device."""
     lapsed: LapsedRevisions = field(default_factory=dict)
 
+    def join_time(self, device: DeviceStatus) -> float:
+        """Return when a device got its oldest certificate, or 0. A replaced one had another key."""
+        key = self.ledger.members[device.device].member.keys.tls
+        issued = self.issued.get(device.name, ())
+        return min((each.issued_at for each in issued if each.key == key), default=0.0)
+
 
 class HubState(Struct, kw_only=True):
     """The hub's in-memory state; ``hub`` is its own public key."""

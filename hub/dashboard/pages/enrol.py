@@ -87,12 +87,12 @@ def _pending_device(
     report = device.report
     facts = device.facts
     member = view.ledger.members[device.device].member
-    issued = [each.issued_at for each in view.issued.get(name, ())]
+    joined_at = view.join_time(device)
     details = [
         facts.model if facts else "",
         f"serial …{facts.serial[-4:]}" if facts and facts.serial else "",
         report.address if report else "",
-        f"joined {clock.short_time(min(issued))}" if issued else "",
+        f"joined {clock.short_time(joined_at)}" if joined_at else "",
         f"with token {member.voucher}",
     ]
     return PendingDevice(

@@ -95,7 +95,7 @@ def list_items(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
         *_unschedulable(unschedulable),
         *_offline(by_state["offline"], snapshot.devices.values()),
         *_isolated(by_state["isolated"]),
-        *_awaiting_approval(by_state["pending"]),
+        *_awaiting_approval([*by_state["pending"], *_unapproved_standbys(others, snapshot)]),
     ]
     alerts = (e for e in _other_alerts(snapshot) if not e.sites or set(e.sites) - silenced)
     for item in (*_group(others, snapshot), *(_alert_item(each, snapshot) for each in alerts)):
@@ -247,6 +247,14 @@ def _isolated(isolated: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             brief=reason or "The device keeps running.",
             devices=_names(group),
         )
+
+
+def _unapproved_standbys(
+    problems: Iterable[Problem], snapshot: DashboardSnapshot
+) -> list[DeviceSummary]:
+    """Return the running, unapproved devices at sites that lack a copy. Others may need none."""
+    sites = {each.subject.site for each in problems if each.kind.check == "replication"}
+    return [e for e in snapshot.unapproved_devices if e.site in sites and e.state == "ready"]
 
 
 def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionItem]:

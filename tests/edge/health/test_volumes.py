@@ -4,10 +4,12 @@ import pytest
 
 from edge.ctl.deploy.revisions import overrides
 from edge.documents import schemas
+from edge.health import Kind
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
+from hub.dashboard.parts import attention
 from hub.fleet import replication
 from hub.fleet.devices import DevicePresence
 from hub.integrations import metrics
@@ -206,3 +208,19 @@ def test_a_stopped_replica_without_a_copy_keeps_its_name(every, slot):
     workload = database(replicate=Replicate(), failover="available", every=every)
     fleet.deploy(overrides.stop_workload(workload))
     assert [each.subject for each in fleet.problems()] == [slot]
+
+
+def test_a_missing_copy_is_not_called_lag_but_raises_the_same_alert():
+    missing = ReplicatingFleet(primary(copies=()))
+    taken = snapshot.take_snapshot(missing.state, snapshot.DashboardExtras(), LATER)
+    assert [each.kind for each in taken.problems] == [Kind.NO_COPY]
+    (lag,) = ReplicatingFleet(primary(700.0, is_behind=True)).problems()
+    assert [each.delay for each in missing.problems()] == [lag.delay]
+
+
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_unapproved_devices_need_attention_only_where_a_copy_is_missing(has_copy):
+    fleet = ReplicatingFleet(primary() if has_copy else primary(copies=()))
+    taken = snapshot.take_snapshot(fleet.state, snapshot.DashboardExtras(), LATER)
+    assert taken.unapproved_devices
+    assert any(each.href == "/enrol" for each in attention.list_items(taken)) != has_copy

@@ -1,8 +1,10 @@
+from hub.api import rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import enrol, filters
 from hub.dashboard.pages.enrol import EnrolPage
 from hub.dashboard.parts.times import TimeFormatter
+from hub.keys.enrolment import IssuedCertificate
 from tests.support import corner_shops
 from tests.support.corner_shops import NOW, Shops
 
@@ -41,3 +43,18 @@ def test_shows_token_usage_and_expiry() -> None:
 def test_page_without_pending_devices() -> None:
     result = page(corner_shops.healthy_fleet(1))
     assert (result.title, result.sites) == ("No devices awaiting approval.", ())
+
+
+def test_a_replacement_has_its_own_join_time() -> None:
+    shops = corner_shops.faulty_fleet()
+    name = "store-45-camera-1"
+    ledger = shops.state.ledger
+    own = ledger.members[ledger.names[name]].member.keys.tls
+    shops.state.issued[name] = [
+        IssuedCertificate(serial=1, subject=name, key=key, issued_at=at, not_after=2 * NOW, pem=b"")
+        for key, at in (("replaced", NOW - 900), (own, NOW - 300), (own, NOW))
+    ]
+    ((_, pending),) = page(shops).sites
+    assert TimeFormatter(now=NOW).short_time(NOW - 300) in pending[0].text
+    view = shops.state.view(NOW)
+    assert rows.node_row(view, view.statuses[name]).joined_at == NOW - 300
