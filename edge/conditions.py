@@ -105,3 +105,10 @@ def advise(command: str) -> Condition:
 def suggested_command(replica: HasConditions) -> str:
     """Return the command that helps with a replica's state, or ""."""
     return find_value(replica, ADVICE, "command")
+
+
+def is_broken_service(status: ReplicaStatus) -> bool:
+    """Return whether a service has crashed or failed its health check, and has not recovered."""
+    if status.healthy or status.job is not None:
+        return False
+    return status.state in FAILING_STATES or status.state == "running" or status.restarts > 0

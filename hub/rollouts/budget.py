@@ -8,7 +8,7 @@
 - A replica is not updated before its dependencies (``needs``). If one of them was failing before
   the rollout, the replica does not count until its own update starts.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
-  because that update may repair it.
+  because that update may repair it. Nor does it block their rollback if it fails after its own.
 - A rollback reverts a replica before its dependencies on other devices, but does not wait for it
   to become healthy, which may need their rollback.
 - An offline replica is not updated. If it goes offline during its update, it counts until the
@@ -23,6 +23,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.names import workload_of
 from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
 from edge.rollout.admission import Admission
@@ -142,11 +143,33 @@ def select_replicas_to_roll_back(
     ]
     usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
     staying = rolled_back | _needed_by_new_revision(inputs, usage.changing)
-    leaving = (e for e in candidates if e.healthy and e.slot not in staying)
-    starting = _select(inputs, usage, leaving)
+    leaving = [e for e in candidates if e.healthy and e.slot not in staying]
+    starting = _select(inputs, usage, leaving) or _select_repairs(inputs, usage, leaving)
     decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
     # Units that rolled back alone only need the assignment, and use no budget.
     return replace(decision, starting=decision.starting | rolled_back)
+
+
+def _select_repairs(
+    inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
+) -> frozenset[str]:
+    """Select the dependencies and co-located replicas of those that fail after their rollback.
+
+    Other replicas of a failing workload still wait, because they would probably fail too.
+    """
+    scope = inputs.scope
+    broken = scope.broken_after_rollback
+    workloads = set(map(workload_of, broken))
+    needed = {slot for unit in scope.units if unit.slot in broken for slot in unit.needs}
+    groups = set(map(colocation.colocation_group_key, broken)) if scope.together else set()
+    repairs = (
+        unit
+        for unit in candidates
+        if unit.slot in needed or colocation.colocation_group_key(unit.slot) in groups
+        if workload_of(unit.slot) not in workloads
+    )
+    counted = [unit for unit in usage.counted if unit.slot not in broken]
+    return _select(inputs, replace(usage, counted=counted), repairs)
 
 
 def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float]) -> set[str]:

@@ -52,6 +52,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     healthy: bool = False
     is_failing: bool = False
     """Whether the replica was started but does not stay healthy."""
+    is_broken: bool = False
+    """Whether it is a failing service, including one that is left running while unhealthy."""
     is_outside_hours: bool = False
     """Whether its operating hours keep it stopped, so that it cannot be tested."""
     proved: bool = False
@@ -125,6 +127,13 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
         """Return the replicas that cannot start the new revision, because a dependency failed."""
         bad = {unit.slot for unit in self.units if unit.bad}
         return self.with_dependants(bad) - bad if bad else frozenset()
+
+    @property
+    def broken_after_rollback(self) -> frozenset[str]:
+        """Return the replicas that are down on the old revision, as they or a dependency fail."""
+        down = [unit for unit in self.units if unit.running == self.fallback and not unit.healthy]
+        affected = self.with_dependants(unit.slot for unit in down if unit.is_broken)
+        return affected.intersection(unit.slot for unit in down)
 
     @property
     def nodes_on_new_revision(self) -> list[str]:

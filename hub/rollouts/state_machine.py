@@ -138,8 +138,10 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     if is_over:
         phase = "aborted" if memory.verdict == "aborted" else "failed"
     result = _result(inputs, phase, versions, budget)
-    deadline = None if is_over else _stray_deadline(inputs)
-    return _with_wake_time(result, inputs, deadline)
+    if is_over:
+        return _with_wake_time(result, inputs)
+    deadlines = _rollback_deadlines(inputs, budget).values()
+    return _with_wake_time(result, inputs, _stray_deadline(inputs), *deadlines)
 
 
 def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
@@ -163,16 +165,29 @@ def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool
     failing = scope.with_dependants(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
+    deadlines = _rollback_deadlines(inputs, budget)
     for unit in scope.units:
         if not (unit.online and unit.can_roll_back) or unit.slot in failing:
             continue
-        since = budget.changing.get(unit.slot)
+        deadline = deadlines.get(unit.slot)
         is_starting = unit.slot in budget.starting  # it had already rolled back alone
-        if since is None and scope.has_new_revision(unit) and not is_starting:
+        if deadline is None and scope.has_new_revision(unit) and not is_starting:
             return False
-        if since is not None and inputs.now < inputs.progress_deadline_from(since):
+        if deadline is not None and inputs.now < deadline:
             return False
     return True
+
+
+def _rollback_deadlines(inputs: RolloutInput, budget: UpdateSelection) -> dict[str, float]:
+    """Return until when a rollback waits for each replica to become healthy.
+
+    A replica that fails on the old revision too, as after a bad migration, needs an operator.
+    """
+    changing = budget.changing
+    deadlines = {slot: inputs.progress_deadline_from(at) for slot, at in changing.items()}
+    for slot in inputs.scope.broken_after_rollback.intersection(changing):
+        deadlines[slot] = min(deadlines[slot], changing[slot] + PREEXISTING_FAILURE_MIN_SECONDS)
+    return deadlines
 
 
 def _stray_deadline(inputs: RolloutInput) -> float | None:

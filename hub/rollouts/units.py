@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.conditions import FAILING_STATES
+from edge.conditions import FAILING_STATES, is_broken_service
 from edge.documents import Control, Deployment, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
@@ -161,7 +161,15 @@ def is_replica_failing(status: ReplicaStatus) -> bool:
 def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
     return {
-        (s.slot, s.version, s.healthy, s.proved, is_replica_failing(s), _is_paused(s))
+        (
+            s.slot,
+            s.version,
+            s.healthy,
+            s.proved,
+            is_replica_failing(s),
+            is_broken_service(s),
+            _is_paused(s),
+        )
         for s in statuses
     }
 
@@ -197,6 +205,7 @@ def _unit(
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
         is_failing=status is not None and is_replica_failing(status),
+        is_broken=status is not None and is_broken_service(status),
         is_outside_hours=has_hours and status is not None and _is_paused(status),
         proved=is_proved and failure is None,
         bad=failure is not None,

@@ -10,6 +10,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.conditions import is_broken_service
 from edge.disk_space import DISK_FULL_PROBLEM
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot
@@ -134,12 +135,16 @@ class UpdatePermitExchange(Struct, kw_only=True):
 
     def _replica_info(self, slot: str, inputs: PermitExchangeInput) -> LocalReplica:
         place = self.agent.assigned[slot]
+        newest = self.agent.ledger.deployments.get(place.deployment)
+        statuses = (each for each in self.agent.observed.statuses if each.slot == slot)
         return LocalReplica(
             deployment=place.deployment,
             version=place.version,
             healthy_revision=self.agent.observed.healthy_revision(slot),
             can_move=inputs.site_config.find_movable_replica(slot) is not None,
             is_exempt=self._is_exempt(place),
+            is_broken=any(e.version == place.version and is_broken_service(e) for e in statuses),
+            is_colocated=newest is not None and newest.together,
         )
 
     def _is_exempt(self, place: ReplicaPlace) -> bool:

@@ -261,8 +261,7 @@ class DisruptionBudget(Struct, kw_only=True):
             allowed = self._allowed(inputs, inputs.replicas)
             # Replicas that are all down, as after a reboot, must still be updated in turn.
             busy = inputs.updating if inputs.is_down else inputs.down
-            own = f"{busy} other replicas on this device are not ready"
-            return f"waiting: {own}" if busy >= allowed else ""
+            return _local_wait_reason(busy) if busy >= allowed else ""
         if now < self.started_at + BUDGET_PROMISE_TTL:
             return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)
@@ -273,6 +272,8 @@ class DisruptionBudget(Struct, kw_only=True):
         has_room = inputs.is_down or taken < self._allowed(inputs, replicas)
         if not promised and has_room:
             return ""
+        if not has_room and inputs.down >= self._allowed(inputs, replicas):
+            return _local_wait_reason(inputs.down)
         first = [f"{_name(inputs, each)} goes first" for each in promised]
         blocking = [e for e in weights if e.taken and e.why]
         return _wait_reason(first or [f"{each.name} {each.why}" for each in blocking])
@@ -395,6 +396,10 @@ def _name(inputs: BudgetInput, device: str) -> str:
 
 def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
     return [each for _, each in sorted(inputs.others.items())]
+
+
+def _local_wait_reason(count: int) -> str:
+    return f"waiting: {count} other replicas on this device are not ready"
 
 
 def _wait_reason(reasons: list[str]) -> str:

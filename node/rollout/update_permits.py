@@ -7,7 +7,10 @@ granted replica counts as down until it is healthy at the new revision.
 - A replica that stays unhealthy past its rollout's progress deadline stops counting, so
   it cannot block the site forever.
 - A job, or a replica that may be down because of a dependency, counts only while it has a grant.
-  Otherwise it would block the update that repairs it.
+  Otherwise it would block the update that repairs it. If it keeps failing, it does not count even
+  then.
+- A failing replica does not block the rollback of its co-located workloads, because the group is
+  already down.
 - An unused grant is released, and is not requested again immediately.
 
 Not every change needs a permit:
@@ -27,7 +30,7 @@ from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
-from edge.names import Slot, deployment_of
+from edge.names import Slot, deployment_of, workload_of
 from edge.rollout.shapes import Rollout
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer, SiteMemberList
 from node.rollout import budget_messages, disruption_budget
@@ -61,6 +64,10 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
     """Whether the replica can fail over to a neighbour."""
     is_exempt: bool = False
     """Whether the replica may be unhealthy without blocking the updates of other replicas."""
+    is_broken: bool = False
+    """Whether it is a service that fails at the revision that it should run."""
+    is_colocated: bool = False
+    """Whether its deployment sets ``together``."""
 
     @property
     def is_up_to_date(self) -> bool:
@@ -225,7 +232,11 @@ class UpdatePermits(Struct, kw_only=True):
         timeout = _timeout(name, inputs)
         since = {each: self._down_since.get(each, NEVER_TIMESTAMP) for each in own}
         down = {each for each in own if each in self._granted or now - since[each] < timeout}
-        counted = [e for e in down - {slot} if e in self._granted or not own[e].is_exempt]
+        counted = [each for each in down - {slot} if self._counts_if_down(each, own[each])]
+        is_down = slot in down
+        if slot is not None and self._is_rollback_of_broken_group(slot, own, down):
+            counted = []
+            is_down = True
         rollout = inputs.rollouts.get(name)
         needs_others = is_asked or slot is not None
         return BudgetInput(
@@ -234,16 +245,35 @@ class UpdatePermits(Struct, kw_only=True):
             fixed=sum(not each.can_move for each in own.values()),
             down=len(counted),
             updating=sum(each in self._granted or each not in self._wants for each in counted),
-            is_down=slot in down,
+            is_down=is_down,
             others=_budget_peers(self.me, name, inputs) if needs_others else {},
             limit=rollout.max_unavailable if rollout else disruption_budget.DEFAULT_MAX_UNAVAILABLE,
             is_one_per_site=rollout is not None and rollout.group_by == "site",
             timeout=timeout,
         )
 
+    def _counts_if_down(self, slot: Slot, replica: LocalReplica) -> bool:
+        return not replica.is_exempt or (slot in self._granted and not replica.is_broken)
+
+    def _is_rollback_of_broken_group(
+        self, slot: Slot, own: Mapping[Slot, LocalReplica], down: set[Slot]
+    ) -> bool:
+        """Return whether a replica follows a co-located workload that fails after its rollback.
+
+        The replicas of one workload still take turns.
+        """
+        target = self._wants[slot]
+        if not own[slot].is_colocated or target > own[slot].version:
+            return False
+        if any(workload_of(each) == workload_of(slot) for each in down - {slot}):
+            return False
+        return any(each.is_broken and each.version == target for each in own.values())
+
     def _next_slot(self, name: str, inputs: UpdatePermitInput) -> Slot | None:
-        """Return the replica of a deployment to update next."""
-        for slot, version in sorted(self._wants.items()):
+        """Return the replica of a deployment to update next; a failing one would block the rest."""
+        broken = {slot for slot, each in inputs.replicas.items() if each.is_broken}
+        for slot in sorted(self._wants, key=lambda each: (each not in broken, each)):
+            version = self._wants[slot]
             replica = inputs.replicas.get(slot)
             is_free = slot not in self._granted and slot not in self._not_before
             if replica and replica.deployment == name and is_free and replica.version != version:

@@ -10,6 +10,7 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from edge.sim import network
+from edge.sim.device.runtime import ContainerRun
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from edge.sim.scenario.scenario import Scenario
@@ -443,3 +444,44 @@ def test_a_rollout_waits_for_the_operating_hours(world, update_at, fault, budget
     assert run(world, "rollout watch shop --timeout 6m") == expected
     if budget == "100%":
         assert [each.version for each in world.container_runs] == [1, 1, 2, 2]
+
+
+def break_page_from_revision_2(world: Simulation, fault: str) -> None:
+    """Imitate a bad migration, after which the page fails on revision 1 too."""
+
+    def find_fault(container: ContainerRun) -> str:
+        pages = [e for e in world.container_runs if "page" in e.slot and e.node == container.node]
+        is_migrated = any(each.version == 2 for each in pages)
+        return fault if is_migrated and "page" in container.slot and container.version < 3 else ""
+
+    for node in world.nodes.values():
+        node.containers.find_fault = find_fault
+
+
+@pytest.mark.parametrize(
+    ("world", "fault", "limits", "together"),
+    [
+        ({"a": 2}, "unhealthy", {"waves_by": "site"}, True),
+        ({"a": 2}, "crash", {}, True),
+        ({"a": 1}, "unhealthy", {}, True),
+        ({"a": 1}, "unhealthy", {}, False),
+    ],
+    indirect=["world"],
+)
+def test_rollback_ends_although_a_member_fails_on_both_revisions(
+    world, fault, limits, together
+) -> None:
+    def stack(build: str) -> dict:
+        health = SERVICE["health"] | {"restart": False}
+        service = SERVICE | {"every": "site", "env": {"BUILD": build}, "health": health}
+        needs = ["db"] if together else ["db", "mqtt"]
+        return {"db": service, "mqtt": service, "page": service | {"needs": needs}}
+
+    settings = {"together": together, "rollout": ROLLOUT | limits | {"order": "stop-first"}}
+    assert deploy(world, stack("1"), **settings) == ExitCode.OK
+    break_page_from_revision_2(world, fault)
+    assert deploy(world, stack("2"), **settings) != ExitCode.OK
+    assert {each.version for each in world.run_for(20).container_runs if each.is_running} == {1}
+    assert run(world, "rollout watch shop --timeout 10s") == ExitCode.ROLLOUT_FAILED
+    assert deploy(world, stack("3"), **settings) == ExitCode.OK
+    assert not runner.check_safety(world)
