@@ -7,8 +7,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.deployments import Revision, RolloutRow, UnitRow
+from edge.documents import Deployment
 from edge.names import replica_of, site_and_number
-from edge.rollout_status import MAX_SITES_IN_DETAIL
+from edge.placement.volumes import all_named_volumes
+from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
 from edge.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
@@ -120,7 +122,7 @@ def build_page(
     return DeploymentPage(
         row=row,
         title=_title(row, replicas, clock, is_staged=is_staged),
-        text=_text(row, replicas, is_staged=is_staged),
+        text=_text(row, replicas, is_staged=is_staged) + _data_note(row, newest),
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
@@ -178,6 +180,15 @@ def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: boo
     return waves.progress_summary(row) + (rollback if row.phase == "rolling" else "")
 
 
+def _data_note(row: RolloutRow, newest: Deployment) -> str:
+    if row.phase not in ROLLBACK_PHASES or not all_named_volumes(newest.workloads):
+        return ""
+    return (
+        f" A rollback or undo does not restore data that revision {row.version} changed;"
+        f" to go back, see “edgectl rollout status {row.name}”."
+    )
+
+
 def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
     yield "Unavailable now", f"{row.unavailable} of {row.allowed} allowed"
     if row.deadline and row.phase == "rolling":
@@ -192,9 +203,10 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
     is_over = row.phase in {"done", "failed", "aborted", "idle"}
     for replica in replicas:
         unit = units.get(replica.row.slot)
-        if unit and not is_over and unit.wave <= row.wave and not unit.proved:
+        if unit and not is_over and _is_pending(row, unit):
             badge = waves.replica_progress_badge(row, unit)
-            labels = {"down": "failed", "offline": "offline", "busy": "updating"}
+            busy = "rolling back" if row.phase == "going-back" else "updating"
+            labels = {"down": "failed", "offline": "offline", "busy": busy}
             state = labels.get(badge, "waiting")
             text = _progress_text(row, unit)
         elif replica.badge != "ok":
@@ -207,6 +219,12 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
         yield PendingReplica(
             slot=replica.name, node=node, badge=badge, state=state, text=text, site=replica.row.site
         )
+
+
+def _is_pending(row: RolloutRow, unit: UnitRow) -> bool:
+    if row.phase == "going-back":
+        return unit.bad or unit.version == row.version
+    return unit.wave <= row.wave and not unit.proved
 
 
 def _worst_of_each_site(pending: list[PendingReplica]) -> list[PendingReplica]:
@@ -245,6 +263,8 @@ def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]
 
 
 def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
+    if row.phase == "going-back":
+        return unit.reason or f"on revision {unit.version}"
     if not unit.online:
         return f"on revision {unit.version}; skipped, gets revision {row.version} when back online"
     if unit.reason:

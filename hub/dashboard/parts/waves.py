@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.rollout.shapes import Rollout
-from edge.rollout_status import MAX_SITES_IN_DETAIL
+from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
 from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
@@ -38,11 +38,19 @@ def replica_progress_badge(row: RolloutRow, unit: UnitRow) -> Badge:
     """Return the badge for a replica's progress in the rollout."""
     if unit.bad:
         return "down"
+    if _is_rolling_back(row, unit):
+        return "busy"
     if unit.proved:  # it stays verified when its device goes offline
         return "ok"
     if not unit.online:
         return "offline"
     return "busy" if row.version in {unit.wanted, unit.version} else "wait"
+
+
+def _is_rolling_back(row: RolloutRow, unit: UnitRow) -> bool:
+    """Return whether an online replica was told to leave the failed revision, and still runs it."""
+    is_leaving = unit.version == row.version and unit.wanted != row.version
+    return row.phase in ROLLBACK_PHASES and unit.online and is_leaving
 
 
 def _site_badges(row: RolloutRow, units: Sequence[UnitRow]) -> list[Badge]:
@@ -94,9 +102,10 @@ def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past:
             are = is_or_are(unreachable)
             return f"{unreachable} of them {are} offline: {_later(unreachable)}."
         return f"Devices update only after wave {number - 1} is verified."
-    changing = f"{busy} updating" if busy else ""
+    is_rollback = row.phase in ROLLBACK_PHASES
+    changing = f"{busy} {'rolling back' if is_rollback else 'updating'}" if busy else ""
     progress = ", ".join(filter(None, (changing, offline)))
-    if busy and row.wave < row.waves:
+    if busy and row.wave < row.waves and not is_rollback:
         return f"{progress}. The next wave starts when this one is verified."
     return f"{progress}." if progress else ""
 

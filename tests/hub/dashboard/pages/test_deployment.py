@@ -96,3 +96,12 @@ def test_many_sites_with_missing_replicas_get_one_row_each() -> None:
     result = page(shops.settle(), "tills")
     assert [each.more_at_site for each in result.pending] == [1] * 7
     assert "1 of 8 sites" in result.text
+
+
+def test_rollback_lists_the_verified_replicas_that_still_run_the_failed_revision() -> None:
+    result = page(rollout_hub.failed())
+    remaining = [each for each in result.row.units if each.version == 2]
+    assert any(each.proved for each in remaining)
+    assert {each.node for each in remaining} <= {each.node for each in result.pending}
+    staying = sum(each.proved and each.wanted == 2 for each in remaining)
+    assert sum(wave.counts.get("ok", 0) for wave in result.waves) == staying
