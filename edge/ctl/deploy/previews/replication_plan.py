@@ -77,7 +77,31 @@ def add_replication(
         if more := len(shortages[MAX_SITES_SHOWN:]):
             others = pluralise(more, "more site")
             warnings.append(f"{workload.name}: too few devices can hold a copy at {others}")
+        if plan.is_new_version:
+            warnings += _missing_restore_points(inputs, workload, hosts)
     return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
+
+
+def _missing_restore_points(
+    inputs: ImpactInput, workload: Workload, hosts: Collection[str]
+) -> Iterator[str]:
+    """Warn of the sites at which no standby can keep the data from before this update."""
+    if inputs.before is None:
+        return
+    unit = {each.name for each in data_moves.replicated_workloads(inputs.after, workload)}
+    sites = {
+        node.site
+        for node in (inputs.nodes[NodeName(name)] for name in hosts)
+        for data in node.data or ()
+        if data.role == "primary" and all(each.node in inputs.unavailable for each in data.copies)
+        if any(deployment_of(e) == inputs.after.name and workload_of(e) in unit for e in data.slots)
+    }
+    if sites:
+        yield (
+            f"{workload.name}: no standby is online at {join_truncated(sorted(sites))}, so this"
+            " update gets no restore point there; if it migrates data, run"
+            " `edgectl volumes backup` first"
+        )
 
 
 def _describe(

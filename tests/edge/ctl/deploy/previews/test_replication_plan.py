@@ -169,3 +169,15 @@ def test_failover_is_promised_only_with_a_recent_copy(ages, can_fail_over):
     )
     (line,) = prediction.describe_failover(inputs)
     assert (prediction.NO_FAILOVER_MESSAGE not in line.text) == can_fail_over
+
+
+@pytest.mark.parametrize(("standbys", "warnings"), [((), 1), (("n2",), 1), (("n2", "n3"), 0)])
+def test_an_update_without_an_online_standby_warns_in_advance(standbys, warnings):
+    copies = tuple(CopyStatus(node=name) for name in standbys)
+    primary = device("n1", data=(DataStatus(slots=(DB,), role="primary", copies=copies),))
+    nodes = {each.name: each for each in (primary, *NODES[1:])}
+    before = builders.deployment("notes", workloads=(replicated(),))
+    new = builders.deployment("notes", 2, workloads=(replicated(env={"BUILD": "2"}),))
+    inputs = ImpactInput(before=before, after=new, nodes=nodes, unavailable=frozenset({"n2"}))
+    result = plan.make_deploy_plan(before, new, placement.assign([new], [primary], {}), {})
+    assert len(replication_plan.add_replication(result, inputs, nodes, {}).warnings) == warnings
