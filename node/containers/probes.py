@@ -107,7 +107,7 @@ class Prober:
             workload.secrets.values(), health.command, has_device_shell=container.has_device_shell
         )
         code = await self._runtime.execute(container.id, command, within=health.timeout)
-        return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
+        return "" if code == 0 else f"health check {health.command[0]} ended with exit code {code}"
 
 
 async def _connect(target: DialTarget, within: float) -> TcpStreamPair:

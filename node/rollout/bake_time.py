@@ -352,7 +352,8 @@ def _failure_reason(
         return ""
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:
-        return f"{'its run failed' if sample.is_job else 'unhealthy'}{why}"
+        cause = "its run failed" if sample.is_job else "unhealthy"
+        return cause + why.removeprefix(f": {cause}")
     if sample.failures >= MAX_CONTAINER_FAILURES:
         return f"did not stay up in {sample.failures} attempts{why}"
     begun_at = timer.begun_at

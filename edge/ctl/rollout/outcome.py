@@ -199,6 +199,9 @@ def _failure_message(rollout: RolloutView) -> str:
     back = f"; rolled back to revision {rollout.fallback}" if rollout.fallback else ""
     if remaining := rollout.nodes_not_rolled_back:
         back += f", except on {join_truncated(remaining)}"
+    returned = (e for e in rollout.units if e.online and 0 < e.version == rollout.fallback)
+    if down := [each.slot for each in returned if not each.healthy]:
+        back += f"; still not healthy: {join_truncated(down)}"
     advice = "" if rollout.phase == "aborted" else "; fix the cause and deploy again"
     return f"{subject}: {_why(rollout, otherwise)}{back}{advice}"
 

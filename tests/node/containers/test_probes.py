@@ -98,7 +98,7 @@ async def test_command_probe_checks_the_exit_code():
     problems = []
     for runtime.exit_code in (0, 3, -1):
         problems.append(await probe_once(health, runtime))
-    failed = "check ended with exit code 3"
+    failed = "health check check ended with exit code 3"
     assert problems == ["", failed, "cannot run the health command"]
 
 
