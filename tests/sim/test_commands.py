@@ -459,24 +459,24 @@ def break_page_from_revision_2(world: Simulation, fault: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("world", "fault", "limits", "together"),
+    ("world", "fault", "limits", "needs"),
     [
-        ({"a": 2}, "unhealthy", {"waves_by": "site"}, True),
-        ({"a": 2}, "crash", {}, True),
-        ({"a": 1}, "unhealthy", {}, True),
-        ({"a": 1}, "unhealthy", {}, False),
+        ({"a": 2}, "unhealthy", {"waves_by": "site"}, ["db"]),
+        ({"a": 1}, "unhealthy", {"waves_by": "site"}, []),
+        ({"a": 2}, "crash", {}, ["db"]),
+        ({"a": 1}, "unhealthy", {}, ["db", "mqtt"]),
     ],
     indirect=["world"],
 )
 def test_rollback_ends_although_a_member_fails_on_both_revisions(
-    world, fault, limits, together
+    world, fault, limits, needs
 ) -> None:
     def stack(build: str) -> dict:
         health = SERVICE["health"] | {"restart": False}
         service = SERVICE | {"every": "site", "env": {"BUILD": build}, "health": health}
-        needs = ["db"] if together else ["db", "mqtt"]
         return {"db": service, "mqtt": service, "page": service | {"needs": needs}}
 
+    together = "mqtt" not in needs  # dependencies roll back without it
     settings = {"together": together, "rollout": ROLLOUT | limits | {"order": "stop-first"}}
     assert deploy(world, stack("1"), **settings) == ExitCode.OK
     break_page_from_revision_2(world, fault)
