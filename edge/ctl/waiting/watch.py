@@ -96,8 +96,10 @@ class _RevisionWatch:
                 for line in rollout_text.format_failures(decrypted, progress.summary):
                     self._notify(f"  {line}")
             if not self.is_updating:
+                tracker = self._update.tracker
                 self._update = None
-                self._warn_of_lagging_copies()
+                if tracker is None or tracker.is_new:
+                    self._warn_of_lagging_copies()
         if not self.is_updating:
             self._log.show((), progress.lines)
 

@@ -134,9 +134,9 @@ def strip_site_prefix(name: str, site: str) -> str:
 
 
 def describe_exits(row: ReplicaRow) -> str:
-    """Return "failed N times", or "is not running" if the replica never restarted."""
+    """Return "failed N times", or the state of a replica that never restarted."""
     if not row.restarts:
-        return "is not running"
+        return "is unhealthy" if row.state == "running" else "is not running"
     return "failed once" if row.restarts == 1 else f"failed {row.restarts} times"
 
 
