@@ -7,6 +7,7 @@
 - Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
   before then notifies nobody. Subjects that join later are announced together in an update.
 - An excursion joins an alert only before its notification, so that none waits for an update.
+- An excursion that resumes gets an update only if the latest notification described it as over.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
@@ -35,6 +36,8 @@ NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
 UPDATE_INTERVAL = 120.0
 """The least time in seconds from one notification of an alert to its next update."""
+REPEATED_UPDATE_INTERVAL = 3600.0
+"""The same, for series that have had an update before: those of one alert may flap in turn."""
 ENDED_ALERTS_MAX = 100
 
 ProblemKey = tuple[AlertKind, str]
@@ -144,8 +147,10 @@ def _update(
     updated = structs.replace(
         alert, subjects=subjects, unannounced=unannounced, is_resolving=not active
     )
+    if alert.announced_as_over:
+        updated = _queue_resumed_excursions(updated, active, now)
     if _is_notification_due(updated, {each.subject for each in active}, now):
-        updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
+        updated = _mark_notified(updated, active, now)
     if active and not any(each.text for each in active):  # their rules cannot run yet
         return structs.replace(updated, is_resolving=alert.is_resolving)
     sites = [each.site for each in active if each.site]
@@ -157,6 +162,30 @@ def _update(
         return updated
     text, advice = summarise_alert(alert.kind, named, active)
     return _with_period(structs.replace(updated, text=text, advice=advice), active)
+
+
+def _queue_resumed_excursions(
+    alert: Alert, problems: Sequence[DetectedProblem], now: float
+) -> Alert:
+    """Queue an update for the series that were announced as normal, but are beyond a limit now."""
+    firing = {each.subject for each in problems if not (each.ended_at or each.only_sustains)}
+    resumed = tuple(each for each in alert.announced_as_over if each in firing)
+    since = now if resumed and not alert.unannounced else alert.unannounced_since
+    return structs.replace(alert, unannounced=resumed, unannounced_since=since)
+
+
+def _mark_notified(alert: Alert, problems: Sequence[DetectedProblem], now: float) -> Alert:
+    # A problem has no text while its rule cannot run, and the alert then keeps its summary.
+    over = (e.subject for e in problems if (e.ended_at if e.text else alert.problem_ended_at))
+    resumed = set(alert.unannounced).intersection(alert.announced_as_over)
+    return structs.replace(
+        alert,
+        is_told=True,
+        notified_at=now,
+        unannounced=(),
+        announced_as_over=tuple(over),
+        announced_as_resumed=tuple(sorted(resumed.union(alert.announced_as_resumed))),
+    )
 
 
 def _with_period(alert: Alert, problems: Sequence[DetectedProblem]) -> Alert:
@@ -176,10 +205,12 @@ def _with_period(alert: Alert, problems: Sequence[DetectedProblem]) -> Alert:
 def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
     if not alert.is_told:
         return bool(active) and now - alert.began_at >= NOTIFY_DELAY
+    is_repeated = set(alert.unannounced).issubset(alert.announced_as_resumed)
+    interval = REPEATED_UPDATE_INTERVAL if is_repeated else UPDATE_INTERVAL
     return (
         not active.isdisjoint(alert.unannounced)
         and abs(now - alert.unannounced_since) >= NOTIFY_DELAY  # the clock may be set back
-        and abs(now - alert.notified_at) >= UPDATE_INTERVAL
+        and abs(now - alert.notified_at) >= interval
     )
 
 

@@ -248,9 +248,10 @@ def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
     for alert in after.open:
         if alert.id in earlier and earlier[alert.id].notified_at != alert.notified_at:
             new = sorted(set(earlier[alert.id].unannounced).intersection(alert.subjects))
+            label = "again" if alert.announced_as_resumed else "new"
             yield structs.replace(
                 alert,
-                text=f"{alert.text} (new: {join_truncated(new)})",
+                text=f"{alert.text} ({label}: {join_truncated(new)})",
                 subjects=tuple(dict.fromkeys((*new, *alert.subjects))),
             )
 

@@ -52,8 +52,12 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     notified_at: float = 0.0
     """When the latest notification was issued."""
     unannounced: tuple[str, ...] = ()
-    """The subjects that were added after the latest notification."""
+    """The subjects that were added, or whose excursion resumed, after the latest notification."""
     unannounced_since: float = 0.0
+    announced_as_over: tuple[str, ...] = ()
+    """The subjects whose excursion was over according to the latest notification."""
+    announced_as_resumed: tuple[str, ...] = ()
+    """The subjects that have had an update because their excursion resumed."""
     is_resolving: bool = False
     """Whether none of its problems is detected any more."""
     problem_began_at: float = 0.0

@@ -171,3 +171,39 @@ def test_sensor_alert_drops_the_sites_that_have_recovered() -> None:
     state = run([(0, [north, south]), (40, [unknown, south])])
     assert open_alerts(state)[0].sites == ("north", "south")
     assert open_alerts(run([(50, [south])], state))[0].sites == ("south",)
+
+
+def excursion(name: str, *, is_over: bool, **changes: object) -> DetectedProblem:
+    return gone(name, kind="metric-limit", began_at=1.0, ended_at=2.0 * is_over, **changes)
+
+
+def update_times(problems_at, until: int) -> list[int]:
+    state = AlertState()
+    times = []
+    for now in range(0, until, 10):
+        before = state.alerts
+        state = lifecycle.update_alerts(state, problems_at(now), now)
+        times += [now for _ in loop.alerts_to_update(before, state.alerts)]
+    return times
+
+
+def test_a_flapping_series_gets_one_update_while_it_is_beyond_its_limit() -> None:
+    assert update_times(lambda now: [excursion("a", is_over=now % 120 < 60)], 7200) == [210]
+
+
+def test_a_series_that_was_announced_as_beyond_its_limit_gets_no_update() -> None:
+    assert not update_times(lambda now: [excursion("a", is_over=now % 120 >= 60)], 7200)
+
+
+def test_maintenance_postpones_the_update_of_a_resumed_excursion() -> None:
+    def problems_at(now):
+        return [excursion("a", is_over=now < 60, only_sustains=60 <= now < 600)]
+
+    assert update_times(problems_at, 900) == [600 + NOTIFY_DELAY]
+
+
+def test_series_that_flap_in_turn_do_not_flood() -> None:
+    def problems_at(now):
+        return [excursion("a", is_over=now % 120 < 60), excursion("b", is_over=now % 120 >= 60)]
+
+    assert len(update_times(problems_at, 7200)) == 3

@@ -268,6 +268,19 @@ async def test_a_value_that_hovers_at_the_limit_does_not_flood(room, period):
     assert room.periods()[-1] == (at(0), at(89 // period * period + 1))
 
 
+async def test_an_excursion_that_was_notified_as_over_gets_an_update_when_it_resumes(room):
+    await room.deploy(above=-15.0, duration=120.0)
+    for start in (0, 6):
+        await room.wait(start + 6)
+        await room.send(curve(start, start + 6, range(start + 1, start + 4)))
+    await room.live(curve(12, 18, range(14, 15)))  # shorter than the rule's duration
+    assert room.periods() == [(at(1), at(4)), (at(1), 0)]
+    await room.restart()
+    await room.live(curve(18, 23, range(18, 23)))
+    assert room.periods()[2:] == [(at(1), 0)]
+    assert room.notified()[1].id == room.notified()[2].id
+
+
 async def test_many_late_excursions_are_all_named_in_few_notifications(room):
     await room.wait(10)
     for number in range(50):
