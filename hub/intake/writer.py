@@ -454,6 +454,9 @@ class StateWriter:
             released = secret_rotation.newly_released(self.state.rotations, decided.rotations)
             self.queue.publish(*released)
             self.changes.notify()
+        timed = manager.names_with_deadline(self.state.rollout_states)
+        if timed != manager.names_with_deadline(decided.rollout_states):
+            self.changes.notify()  # a cached page would keep its countdown
         proofs = self.state.upgrade_proofs
         progress = self.state.upgrade_plan.progress
         witnesses = self.state.upgrade_plan.witnesses

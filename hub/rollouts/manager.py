@@ -244,6 +244,10 @@ def report_affects_rollout(states: RolloutStates, before: Report | None, after: 
     return _rollout_facts(active, after) != (_rollout_facts(active, before) if before else set())
 
 
+def names_with_deadline(states: RolloutStates) -> set[str]:
+    return {name for name, each in states.items() if each.step.deadline}
+
+
 def is_device_in_rollout(states: RolloutStates, assigned: Assignment | None) -> bool:
     """Return whether a device has a replica in a rollout that is in progress."""
     places = assigned.replicas if assigned else ()

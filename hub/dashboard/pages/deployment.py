@@ -194,6 +194,8 @@ def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
     if row.deadline and row.phase == "rolling":
         left = format_duration(max(0.0, row.deadline - clock.now))
         yield f"Time left for wave {row.wave}", left
+    elif row.reason and row.phase == "rolling":
+        yield f"No deadline for wave {row.wave}", row.reason
     yield "Strategy", row.strategy
 
 

@@ -5,6 +5,7 @@ import pytest
 
 from edge import documents, envelope
 from edge.errors import StoreError
+from edge.model import Hours
 from edge.names import NodeName, Slot
 from edge.trust import hubkeys
 from hub import daemon
@@ -14,7 +15,7 @@ from hub.keys import identity
 from hub.placement.assignments import ReplicaOwner
 from hub.store.database import Database
 from hub.store.records import WriteBatch
-from tests.support import builders, offline_hub
+from tests.support import builders, offline_hub, rollout_hub
 from tests.support.builders import NOW, Device, signed
 from tests.support.offline_hub import CODE, Clock
 
@@ -482,3 +483,23 @@ async def test_deadline_of_a_new_rollout_wakes_the_scheduler(folder: Path) -> No
     async with offline_hub.open_writer(folder) as writer:
         await start_rollout(writer)
         assert writer.queue.decision_due.is_set()
+
+
+async def test_views_are_refreshed_when_a_rollout_deadline_stops(folder: Path) -> None:
+    workloads = (builders.workload(hours=Hours(opens="0 3 * * *", lasts=60.0)),)
+    async with offline_hub.open_writer(folder) as writer:
+        writer.state.subscribed_since = NOW - 3600
+        await offline_hub.adopt_and_enrol(writer, N1)
+        offline_hub.report(writer, N1, schemas=("12",))
+        for number in (1, 2):
+            revision = rollout_hub.version(number, fallback=number - 1, workloads=workloads)
+            await offline_hub.post(writer, signed(revision))
+            await writer.run_scheduler()
+            (place,) = writer.state.assignments[N1.id].replicas
+            paused = builders.status(place.slot, number, term=place.term, state="ready")
+            offline_hub.report(writer, N1, number + 1, replicas=(paused,), schemas=("12",))
+        assert writer.state.rollout_states["web"].step.deadline
+        changed = writer.changes.next_change_event()
+        await writer.run_scheduler()
+        assert writer.state.rollout_states["web"].step.deadline is None
+        assert changed.is_set()

@@ -1,5 +1,7 @@
 import pytest
+from msgspec.structs import replace
 
+from edge.model import Hours
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment
@@ -105,3 +107,16 @@ def test_rollback_lists_the_verified_replicas_that_still_run_the_failed_revision
     assert {each.node for each in remaining} <= {each.node for each in result.pending}
     staying = sum(each.proved and each.wanted == 2 for each in remaining)
     assert sum(wave.counts.get("ok", 0) for wave in result.waves) == staying
+
+
+def test_the_countdown_runs_only_during_the_operating_hours() -> None:
+    hub = rollout_hub.NewHub()
+    workload = replace(rollout_hub.EVERYWHERE, hours=Hours(opens="0 3 * * *", lasts=60.0))
+    hub.take(rollout_hub.version(2, fallback=1, workloads=(workload,)))
+    hub.decide()
+    for state in ("ready", "running"):
+        hub.run(2, N1, state=state, proved=False)
+        hub.decide()
+        limits = str(page(hub).limits)
+        assert ("Time left" in limits) == (state == "running")
+        assert ("operating hours" in limits) == (state == "ready")
