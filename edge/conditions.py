@@ -19,6 +19,8 @@ FEATURE = "conditions"
 
 HOLD = "hold"
 """The replica may not update, start or run. The code names the cause."""
+HOURS_HOLD = "hours"
+"""The code of the only hold that stops a replica without counting as an outage."""
 EXIT = "exit"
 """The last failure since the replica ran stably was an exit. The code is the exit code."""
 ROTATION = "rotation"

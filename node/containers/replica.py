@@ -21,8 +21,6 @@ DecryptNamedSecrets = Callable[[str, Iterable[str]], Mapping[str, bytes]]
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 BLUE_KEY_SUFFIX = " elder"
 """Appended to a replica ID to identify the old (blue) replica in a blue-green rollout."""
-HOURS_HOLD = "hours"
-"""The only hold that stops a replica without counting as an outage."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """Container states that end by themselves, unless the container's conmon process died."""
 

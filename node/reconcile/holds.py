@@ -13,7 +13,7 @@ from edge.documents import Deployment
 from edge.model import Condition, ReplicaState, ReplicaStatus
 from edge.runs.dependencies import is_port_wanted_by_dependency
 from node.containers.container_spec import HostSettings, spec_digest
-from node.containers.replica import HOURS_HOLD, Container, Hold, HoldEffect, Replica
+from node.containers.replica import Container, Hold, HoldEffect, Replica
 from node.desired import active_hours
 from node.desired.decide import FailoverDecision, HeldUpdate
 from node.reconcile import start_order
@@ -90,7 +90,7 @@ def _schedule_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
     """Yield the holds for active hours, and for the order of starts and updates."""
     containers = inputs.containers
     if reason := active_hours.pause_reason(replica, inputs.wall, containers):
-        yield Hold(HOURS_HOLD, "stops", reason)
+        yield Hold(conditions.HOURS_HOLD, "stops", reason)
     needed = replica.workload.needs and start_order.awaited_dependency(
         start_order.without_lost_needs(replica, inputs.replicas, inputs.revisions),
         inputs.replicas,

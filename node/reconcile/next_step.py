@@ -22,6 +22,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.model import Condition, Port, ReplicaState
 from edge.placement.ports import ports_conflict
 from node.containers import container_spec
@@ -38,7 +39,6 @@ from node.containers.actions import (
 from node.containers.config import config_mounts
 from node.containers.container_spec import HostSettings
 from node.containers.replica import (
-    HOURS_HOLD,
     STARTABLE_STATES,
     TRANSIENT_STATES,
     Container,
@@ -197,7 +197,7 @@ def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:
     reason = hold.reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
-    if hold.code != HOURS_HOLD:
+    if hold.code != conditions.HOURS_HOLD:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.needs_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)

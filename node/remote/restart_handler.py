@@ -13,7 +13,7 @@ from edge.model import ReplicaStatus
 from edge.remote.bodies import RestartRequest
 from node.containers import written_files
 from node.containers.actions import Stop
-from node.containers.replica import HOURS_HOLD, Container
+from node.containers.replica import Container
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.stream import CallStream
 
@@ -30,7 +30,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     before = call.container
     context = call.context
     status = _status(context, before)
-    if status and conditions.find(status, conditions.HOLD, HOURS_HOLD):
+    if status and conditions.find(status, conditions.HOLD, conditions.HOURS_HOLD):
         problem = f"cannot restart {before.slot} outside its operating hours"
         raise RuntimeFailure(f"{problem}: {status.reason}")
     if recreate and before.attempt:

@@ -14,7 +14,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import names
+from edge import conditions, names
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import devices, reboots, replicas, rollouts
 from edge.ctl.actions import secrets as secret_actions
@@ -137,11 +137,21 @@ def _restart(fleet: Fleet, slot: str) -> Proposal:
     return Proposal(
         title=f"Restart {slot}",
         button="Restart",
-        lines=[f"Its container on {row.node} stops and starts again." for row in rows],
+        lines=[_describe_restart(row) for row in rows],
         back=f"/deployments/{names.deployment_of(slot)}",
         content=[_verify_replica(fleet, row, slot) for row in rows],
         submit=submit,
     )
+
+
+def _describe_restart(row: ReplicaRow) -> str:
+    """The last report may be out of date, so it is the device that refuses."""
+    if conditions.find(row, conditions.HOLD, conditions.HOURS_HOLD):
+        return (
+            f"It is outside its operating hours, so {row.node} will refuse the restart. "
+            "It starts by itself when they begin."
+        )
+    return f"Its container on {row.node} stops and starts again."
 
 
 def _run(fleet: Fleet, slot: str) -> Proposal:

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.ctl.actions import rollouts
 from edge.ctl.dashboard import local_server
 from edge.ctl.fleet.fleet import open_fleet
@@ -167,3 +168,12 @@ def test_hub_cannot_substitute_another_target(client, monkeypatch):
         assert rollouts.prepare_control(fleet, "shop", "abort").order.name == "shop"
     for action in ("restart", "run", "logs"):
         assert "error" in client.post("/preview", action=action, target=DB)
+
+
+def test_the_restart_preview_warns_outside_the_operating_hours(client, monkeypatch):
+    assert "hours" not in str(client.post("/preview", action="restart", target=DB)["preview"])
+    hold = conditions.create(conditions.HOLD, conditions.HOURS_HOLD)
+    with open_fleet() as fleet:
+        closed = replace(fleet.hub.replicas()[0], state="ready", conditions=(hold,))
+    monkeypatch.setattr(HubClient, "replicas", lambda *_: (closed,))
+    assert "hours" in str(client.post("/preview", action="restart", target=DB)["preview"])
