@@ -64,6 +64,19 @@ def test_the_reason_for_unschedulable_replicas_appears_once(world) -> None:
     assert "--allow-unplaced" in output
 
 
+@pytest.mark.parametrize("command", ["apply app --adopt", "scale shop/web 4"])
+def test_other_commands_give_the_scheduling_reason_once_too(world, command) -> None:
+    web = SERVICE | {"replicas": 3, "ports": ["8080:80"], "failover": "none"}
+    assert deploy(world, {"web": web}) == ExitCode.OK
+    Path("app").mkdir()
+    manifest = Path("shop.toml").read_text()
+    Path("app/shop.toml").write_text(manifest.replace("replicas = 3", "replicas = 4"))
+    assert run(world, f"{command} --yes") == ExitCode.ROLLOUT_FAILED
+    output = last_output(world)
+    assert sum("8080" in line for line in output.splitlines()) == 1, output
+    assert "--allow-unplaced" in output
+
+
 def test_the_simulated_hub_has_no_storage_problem(world) -> None:
     run(world, "status -o json")
     assert str(FAKE_PATH) not in last_output(world)

@@ -189,8 +189,11 @@ def _watch_deployments(
         if draft.has_failed:
             retry = rollout_status.retry_command(draft.plan.name, draft.plan.version)
             terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
+        explained = draft.plan.unplaced if draft.plan.is_new_version else ()
         try:
-            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=allow_unplaced)
+            submission.wait_for_deploy(
+                fleet, draft, timeout, allow_unplaced=allow_unplaced, explained=explained
+            )
         except CommandExit as error:
             terminal.print_message(str(error))
             failed.append(error)

@@ -165,7 +165,8 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
             )
             terminal.print_message(f"{request.target}: stopped{f'; {advice}' * is_resumable}")
         else:
-            steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced)
+            explained = draft.plan.unplaced if draft.plan.is_new_version else ()
+            steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced, explained=explained)
             status = watch.wait_for_revision(fleet, steps, request.timeout)  # a full timeout again
             _warn_of_missing_data(draft, status)
     rows = [tables.replica_to_json(row) for row in status.replicas]

@@ -179,6 +179,7 @@ class Scheduling(RevisionStep, kw_only=True):
         status = rows.status
         if status.unplaced and not self.allow_unplaced:
             why = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
+            why += f"; fix the cause, then check `edgectl ps {status.name}`"
             if all(each.problem in self.explained for each in status.unplaced):
                 names = join_truncated(each.slot or each.workload for each in status.unplaced)
                 why = f"no device for {names}; fix the cause shown above, or pass --allow-unplaced"

@@ -102,7 +102,11 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
         send(Accepted(parsed.name))
         os.environ["TERM"] = "dumb"  # redrawing the progress would erase log lines
         submission.wait_for_deploy(
-            fleet, draft, options.timeout, allow_unplaced=options.allow_unplaced
+            fleet,
+            draft,
+            options.timeout,
+            allow_unplaced=options.allow_unplaced,
+            explained=draft.plan.unplaced,
         )
 
 
