@@ -264,6 +264,8 @@ def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> tuple[boo
     simulated = simulator.sample(holders)
     by_slot = {each.slot: each for name in simulated for each in simulator.takeovers(name)}
     takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
+    if not takeovers:  # still per-device replicas, or apart from their group
+        return False, f"{NO_FAILOVER_MESSAGE} until its update has finished"
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
     if not moved:

@@ -62,6 +62,18 @@ def test_per_device_workload_does_not_fail_over():
     assert result == ("web: runs on every matching device, so it does not fail over",)
 
 
+@pytest.mark.parametrize("slot", ["web/web@n2", "web/web.1"], ids=["per-device", "apart"])
+def test_replica_in_the_place_of_an_earlier_revision_cannot_fail_over(slot):
+    workloads = tuple(a.workload(name, failover="available") for name in ("db", "web"))
+    inputs = FailoverInput(
+        deployment=a.deployment("web", workloads=workloads, together=True),
+        nodes=(node("n1"), node("n2")),
+        places={Slot("web/db.1"): NodeName("n1"), Slot(slot): NodeName("n2")},
+        colocated=frozenset({"web"}),
+    )
+    assert prediction.NO_FAILOVER_MESSAGE in describe(inputs)[1]
+
+
 def test_single_device_site_cannot_fail_over():
     text = predicted("n1", node("n2", site="away"), failover="available")
     assert text == "web: cannot fail over: its site has only one device"
