@@ -5,7 +5,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.sim.operator import DEPLOY_TIME
 from node.desired.site_needs import SiteReadiness
-from tests.sim.combined.scenario import CombinedRun
+from tests.sim.combined.scenario import SITE_SHARE, CombinedRun
 from tests.sim.test_commands import ROLLOUT, SERVICE, deploy
 
 
@@ -40,3 +40,10 @@ def test_operator_promotes_past_an_empty_percentage_wave() -> None:
     result = CombinedRun(962049, site_share=0.7).play()
     assert not result.problems
     assert result.has_converged
+
+
+@pytest.mark.long
+def test_rollback_skips_a_revision_that_reached_only_some_workloads() -> None:
+    run = CombinedRun(968144, SITE_SHARE)
+    assert not run.play().problems
+    assert run.facts.revisions["shop", 4].fallback == 1

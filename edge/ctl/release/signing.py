@@ -66,7 +66,7 @@ def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> No
     replicas = fleet.snapshot.replicas(newest.name)
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
     if (
-        wave_resolution.rollback_target(newest, replicas, control, current.rollout)
+        wave_resolution.serving_revision(newest, replicas, control, current.rollout)
         == newest.version
     ):
         problem = f"cannot release {newest.name}: revision {newest.version} is still rolling out"

@@ -102,19 +102,47 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
 
 def rollback_target(
     before: Deployment | None,
-    rows: Iterable[ReplicaRow],
+    rows: Sequence[ReplicaRow],
     control: Control | None = None,
     status: RolloutRow | None = None,
 ) -> int:
     """Return the revision that a new revision rolls back to if it fails; 0 for none.
 
-    Normally this is the previous revision. That revision's own rollback target is used instead if
+    This is the `serving_revision`, unless its unfinished rollout has not tested every workload.
+    """
+    if before is None:
+        return 0
+    if before.fallback and status and _has_untested_workload(before, rows, status):
+        return before.fallback
+    return serving_revision(before, rows, control, status)
+
+
+def _has_untested_workload(
+    revision: Deployment, rows: Iterable[ReplicaRow], status: RolloutRow
+) -> bool:
+    """Return whether an unfinished rollout has a workload that is healthy only on its fallback."""
+    if status.phase == "done":
+        return False
+    healthy = [row for row in rows if row.deployment == revision.name and row.healthy]
+    old = {workload_of(row.slot) for row in healthy if row.revision == revision.fallback}
+    new = {workload_of(row.slot) for row in healthy if row.revision == revision.version}
+    passed = {workload_of(unit.slot) for unit in status.units if unit.proved}
+    return any(name in revision.workloads_by_name for name in old - new - passed)
+
+
+def serving_revision(
+    before: Deployment,
+    rows: Iterable[ReplicaRow],
+    control: Control | None,
+    status: RolloutRow | None,
+) -> int:
+    """Return the revision that most replicas serve, or are returning to.
+
+    Normally this is ``before``. That revision's own rollback target is used instead if
     it was rolled back, if a blue-green rollout never switched to it, or if it has fewer healthy
     replicas. While its rollout is unfinished it needs more, and offline replicas count as last
     reported. ``control`` and ``status`` are the latest rollout's command and status.
     """
-    if before is None:
-        return 0
     if not before.fallback:
         return before.version
     is_rolled_back = status is not None and status.phase in ROLLBACK_PHASES
