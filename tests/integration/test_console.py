@@ -98,8 +98,8 @@ def act(page, path, link, typed="", outcome="done"):
     expect_state(page, outcome)
 
 
-def last_audit_entry(lab):
-    entry = json.loads(lab.edgectl("audit", "-o", "json").stdout.splitlines()[-1])
+def last_audit_entry(lab, skip=0):
+    entry = json.loads(lab.edgectl("audit", "-o", "json").stdout.splitlines()[-1 - skip])
     assert entry["type"] == "verified"
     return entry["action"], entry["subject"]
 
@@ -265,4 +265,5 @@ def test_approves_a_device(lab, page):
         (identity,) = (e["id"] for e in lab.rows("get", "nodes") if e["name"] == "till")
         act(page, "/enrol", "Approve till", identity)
         wait(lambda: device.state_at_hub() != "pending", "the approval")
-    assert last_audit_entry(lab) == ("node", f"node/{identity}")
+    assert last_audit_entry(lab, skip=1) == ("node", f"node/{identity}")
+    assert last_audit_entry(lab) == ("secret", "secret/jobs/token")
