@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
+from edge.lab import podman
 from edge.model import ReplicaPlace
 from tests.support import browser, fake_devices, labs, manual_node
 from tests.support.chart_fleet import chart_fleet
@@ -107,7 +108,10 @@ def open_store_7(lab: Lab, stack: ExitStack) -> None:
         lab.edgectl("node", "revoke", f"n{number}", "--yes")
         file = lab.folder / "join.toml"
         file.write_text(token(lab, "store-7"))
-        device = manual_node.manual_device(lab, f"n{number}", f"store-7-{name}", file)
+        hooks = str(podman.hooks_dir(lab.layout.machine(f"n{number}")))
+        device = manual_node.manual_device(
+            lab, f"n{number}", f"store-7-{name}", file, EDGE_NODE_HOOKS=hooks
+        )
         stack.enter_context(device).start()
     named = {f"store-7-{each}" for each in REAL}
     wait(lambda: named <= ready(lab), "store 7 to open")
