@@ -9,13 +9,12 @@ from datetime import UTC, tzinfo
 
 from msgspec import Struct, field, structs
 
-from edge import health, replicated_data, trust
+from edge import health, trust
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
-from edge.health import Problem
+from edge.health import FleetRows, Problem
 from edge.health.addresses import SiteAddress, list_addresses
-from edge.trust import Ledger
 from hub.api import health_rows, rollout_rows
 from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
@@ -78,7 +77,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     maintenance: Mapping[str, float] = field(default_factory=dict)
     """Name of each site under maintenance → the time at which its maintenance ends."""
     unapproved_devices: tuple[DeviceSummary, ...] = ()
-    """The pending devices, then those that run workloads but get no secrets or replicated data."""
+    """The pending devices, then those that need approval for a secret or a copy of data."""
 
     @property
     def pending_devices(self) -> tuple[DeviceSummary, ...]:
@@ -103,7 +102,7 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
         devices=_with_last_contact(summaries, failed, extras.metrics, now),
-        unapproved_devices=_unapproved_devices(state.ledger, summaries),
+        unapproved_devices=_unapproved_devices(rows, problems, summaries),
         replicas=slots,
         problems=problems,
         addresses={each.site: each for each in list_addresses(rows)},
@@ -118,14 +117,21 @@ def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> Dashb
 
 
 def _unapproved_devices(
-    ledger: Ledger, summaries: Mapping[str, DeviceSummary]
+    rows: FleetRows, problems: Sequence[Problem], summaries: Mapping[str, DeviceSummary]
 ) -> tuple[DeviceSummary, ...]:
-    pending = tuple(each for each in summaries.values() if each.state == "pending")
-    if not (ledger.secrets or replicated_data.uses_replication(ledger.deployments.values())):
-        return pending
-    others = (each for each in summaries.values() if each.state not in {"pending", "revoked"})
-    approved = {name for name, device in ledger.names.items() if trust.approvers(ledger, device)}
-    return (*pending, *(each for each in others if each.name not in approved))
+    """Return the pending devices, and running ones at sites that use a secret or lack a copy."""
+    ledger = rows.ledger
+    users = {
+        (d.name, w.name) for d in ledger.deployments.values() for w in d.workloads if w.secrets
+    }
+    hosts = {row.node for row in rows.replicas if (row.deployment, row.workload) in users}
+    sites = {each.site for each in summaries.values() if each.name in hosts}
+    sites.update(each.subject.site for each in problems if each.kind.check == "replication")
+    pending = (each for each in summaries.values() if each.state == "pending")
+    running = (each for each in summaries.values() if each.state not in {"pending", "revoked"})
+    needed = (e for e in running if e.site in sites)
+    unapproved = (e for e in needed if not trust.approvers(ledger, rows.devices[e.name].id))
+    return (*pending, *unapproved)
 
 
 def _with_last_contact(

@@ -77,7 +77,8 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         return None
     view = snapshot.rollouts.fleet
     row = rows.node_row(view, view.statuses[NodeName(name)])
-    is_unapproved = any(each.name == name for each in snapshot.unapproved_devices)
+    is_listed = any(each.name == name for each in snapshot.unapproved_devices)
+    is_unapproved = is_listed or bool(view.ledger.secrets and not row.approved_scopes)
     is_trusted = not is_unapproved and device.state != "revoked"
     return NodePage(
         device=device,

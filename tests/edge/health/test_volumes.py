@@ -222,5 +222,5 @@ def test_a_missing_copy_is_not_called_lag_but_raises_the_same_alert():
 def test_unapproved_devices_need_attention_only_where_a_copy_is_missing(has_copy):
     fleet = ReplicatingFleet(primary() if has_copy else primary(copies=()))
     taken = snapshot.take_snapshot(fleet.state, snapshot.DashboardExtras(), LATER)
-    assert taken.unapproved_devices
+    assert bool(taken.unapproved_devices) != has_copy
     assert any(each.href == "/enrol" for each in attention.list_items(taken)) != has_copy
