@@ -59,6 +59,20 @@ class SimFaultInjector:
         if fault.until is not None:
             self.kernel.at(fault.until, partial(self._end, fault))
 
+    def unplug(self, name: str) -> None:
+        self.network.unplugged[name] += 1
+        self.network.cut_links(self._links_on_cable(name))
+
+    def plug_in(self, name: str) -> None:
+        self.log("heal", name, "its cable is plugged in")
+        self.network.unplugged[name] -= 1
+        self.network.restore_links(self._links_on_cable(name))
+
+    def _links_on_cable(self, name: str) -> tuple[DirectedLink, ...]:
+        if peer := self.network.direct_cables.get(name):
+            return network.links_of_host(name, [peer])
+        return self._links_of(self._nodes[name])
+
     @property
     def _nodes(self) -> Mapping[str, SimDevice]:
         return self.operator.nodes
@@ -86,6 +100,7 @@ class SimFaultInjector:
             "pause": lambda: node.freeze_daemon(until),
             "suspend": lambda: self._suspend(node, until),
             "stall": lambda: self.network.cut_links(self._links_of(node)),
+            "unplug": lambda: self.unplug(node.name),
             "clock": lambda: setattr(node, "clock_offset", fault.value),
             "full": lambda: setattr(node.disk, "is_full", True),
             "address": lambda: self._move(node),
@@ -125,10 +140,17 @@ class SimFaultInjector:
                 node.resume_from_suspend()
             case "stall" if node is not None:
                 self.network.restore_links(self._links_of(node))
+            case "unplug":
+                self.plug_in(fault.node)
             case "clock" if node is not None:
                 node.clock_offset = 0.0
             case "full" if node is not None:
                 node.disk.is_full = False
+            case _:
+                self._end_global(fault)
+
+    def _end_global(self, fault: SimFault) -> None:
+        match fault.kind:
             case "cut":
                 self.log("heal", fault.node, fault.text.replace("cut ", "heal "))
                 self.network.restore_links(fault.pairs)
@@ -178,7 +200,8 @@ class SimFaultInjector:
             node.containers.crash_container(container)
 
     def _links_of(self, node: SimDevice) -> tuple[DirectedLink, ...]:
-        return network.links_of_host(node.name, [*self._nodes, network.HUB, network.BROKER])
+        hosts = [*self._nodes, network.HUB, network.BROKER, network.GATEWAY]
+        return network.links_of_host(node.name, hosts)
 
     def _back_up(self) -> None:
         for node in self._nodes.values():

@@ -13,6 +13,8 @@ from random import Random
 
 HUB = "hub"
 BROKER = "broker"
+GATEWAY = "gateway"
+"""The default gateway of a device's LAN. The site's clients are on its side of any split."""
 DirectedLink = tuple[str, str]
 
 RETRANSMIT_DELAY = 0.25
@@ -46,6 +48,13 @@ class SimNetwork:
     """How many active faults block each network link. A link works again when none is left."""
     sent: Counter[str] = field(default_factory=Counter)
     """Datagram bytes sent, by host."""
+    unplugged: Counter[str] = field(default_factory=Counter)
+    """How many active faults have pulled each device's cable."""
+    direct_cables: dict[str, str] = field(default_factory=dict)
+    """Device → the device at the other end of its cable, for a pair without a switch.
+
+    Such a LAN has no gateway. The hub and the clients reach each device by another route.
+    """
 
     def cut_links(self, pairs: Iterable[DirectedLink]) -> None:
         """Block packets on these links, each given as (source, target)."""
@@ -58,6 +67,9 @@ class SimNetwork:
             self.cuts[pair] -= 1
             if self.cuts[pair] <= 0:
                 del self.cuts[pair]
+
+    def cable_directly(self, one: str, other: str) -> None:
+        self.direct_cables |= {one: other, other: one}
 
     def is_connected(self, one: str, other: str) -> bool:
         """Return whether packets pass in both directions."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from edge.sim.event_loop import SimEventLoop
-from edge.sim.network import SimNetwork
+from edge.sim.network import GATEWAY, SimNetwork
 from node.floating.interfaces import Attachment
 
 
@@ -24,6 +24,7 @@ class SimInterface:
     arp_cache: dict[str, str] = field(default_factory=dict)
     """Address → the machine that last announced it."""
     on_packet: Callable[[str, bytes], None] = lambda _address, _mac: None
+    is_powered: Callable[[], bool] = lambda: True
 
     def __post_init__(self) -> None:
         self.segment[self.name] = self
@@ -31,6 +32,21 @@ class SimInterface:
     @property
     def mac(self) -> bytes:
         return self.name.encode()[-6:].rjust(6, b"\0")
+
+    def has_carrier(self) -> bool:
+        """Return whether the cable is plugged in, and its other end has power."""
+        unplugged = self.network.unplugged
+        peer = self.network.direct_cables.get(self.name)
+        if peer and (unplugged[peer] or not self.segment[peer].is_powered()):
+            return False
+        return not unplugged[self.name]
+
+    def has_gateway(self) -> bool:
+        """Return whether a default gateway is configured on this LAN."""
+        return self.name not in self.network.direct_cables
+
+    def can_reach_gateway(self) -> bool:
+        return self.has_gateway() and self.network.is_connected(self.name, GATEWAY)
 
     def has_address(self, address: str) -> bool:
         return self.kernel.now < self.expiry.get(address, 0.0)

@@ -121,7 +121,11 @@ class SimDevice:
         self._enrol()
         segment = shared.lans.setdefault(self.spec.site, {})
         self.interface = SimInterface(
-            name=name, kernel=shared.kernel, network=shared.network, segment=segment
+            name=name,
+            kernel=shared.kernel,
+            network=shared.network,
+            segment=segment,
+            is_powered=lambda: self.is_on,
         )
         self.journal = SimJournal(self._on_event)
         folder = shared.folder / self.spec.key_name

@@ -26,6 +26,7 @@ FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
     "voters", "restart", "weather", "stop", "address", "leave", "drain", "stall",
     "save-disk", "restore-disk", "corrupt", "vanish", "deploy", "promote", "slow-restart",
+    "unplug",
 ]  # fmt: skip
 """The kinds of fault that the simulator can inject.
 
@@ -36,6 +37,7 @@ address), ``leave`` (an orderly shutdown) and ``drain`` (with its data, until it
 Elsewhere: ``cut`` (network links go down), ``weather`` (packet loss), ``wipe`` (the broker loses
 its data), ``voters`` (the quorum members change) and ``restart`` (the hub restarts).
 During a ``stall``, a device's link drops every frame, as Wi-Fi does for a few seconds.
+``unplug`` pulls a device's cable: unlike in a ``cut``, the device also loses its carrier.
 
 ``slow-restart`` is an announced restart of a daemon whose last start took ``value`` seconds. The
 daemon exits when it is ready to, and is then away for as long as the fault lasts.
