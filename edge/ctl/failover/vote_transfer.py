@@ -1,0 +1,72 @@
+"""The steps that pass a revoked device's vote on to its replacement.
+
+While a majority of the voters is online, the old voter is removed, and the new one is added once a
+majority has that list. That is safe even if the old device still runs. In the other order, a
+majority would need the new voter, which abstains at first, so running replicas would stop.
+
+Without a majority, nobody can confirm a step. The new device then takes the old one's place in a
+single list, which requires that the old device stays off. Any majority that can still form under
+the previous list is then a majority of the new list too, so the two overlap, whichever other voters
+return later. The new voter waits until the old one's promises have ended (`node.lease.protocol`).
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Literal
+
+from msgspec import Struct
+
+from edge.api.nodes import NodeRow
+from edge.documents import Voters
+from edge.quorum import quorum_size
+
+SWAP_VERSIONS = 2
+"""Devices accept one change for each version, and a swap is a removal and an addition."""
+
+
+class VoteTransfer(Struct, frozen=True, kw_only=True):
+    """A vote that moves from the former devices of a name to the current one, by device ID."""
+
+    old: frozenset[str]
+    new: str
+    is_old_off: bool = False
+    """Whether an operator has confirmed that the old devices never run again."""
+
+
+class VoterStep(Struct, frozen=True):
+    """The next list of voters, and the lowest version that it may have."""
+
+    voters: tuple[str, ...]
+    version: int
+
+
+NextStep = VoterStep | Literal["wait", "confirm-off", "done"]
+
+
+def held_versions(current: Voters, rows: Iterable[NodeRow]) -> dict[str, int]:
+    """Return the ID of each online device → its version of a site's list of voters."""
+    online = (row for row in rows if row.reporting and row.state != "revoked")
+    return {row.id: row.held.get(current.stream, 0) for row in online}
+
+
+def is_majority(current: Voters, devices: Collection[str]) -> bool:
+    return sum(each in devices for each in current.voters) >= quorum_size(len(current.voters))
+
+
+def next_step(current: Voters, transfer: VoteTransfer, held: Mapping[str, int]) -> NextStep:
+    """Return what continues a transfer, given the `held_versions` of the current list."""
+    online = held.keys() - transfer.old
+    confirmed = {each for each in online if held[each] >= current.version}
+    old = min(transfer.old.intersection(current.voters), default=None)
+    is_added = transfer.new in current.voters
+    if old is None and is_added:
+        return "done"
+    others = tuple(each for each in current.voters if each != old)
+    if old is not None and not is_majority(current, online):
+        if not transfer.is_old_off:
+            return "confirm-off"
+        if not is_added:
+            return VoterStep((*others, transfer.new), current.version + SWAP_VERSIONS)
+        confirmed |= transfer.old  # they grant nothing under an earlier list either
+    if not is_majority(current, confirmed):
+        return "wait"
+    return VoterStep(others if old else (*others, transfer.new), current.version + 1)
