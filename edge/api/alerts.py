@@ -53,6 +53,9 @@ AlertKind = Literal[
     "metrics-delayed",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
+CRITICAL_KINDS = frozenset(
+    {"workload-down", "device-gone", "hub-write-failed", "data-left-behind", "volume-vanished"}
+)
 
 
 class AlertRow(Struct, frozen=True, kw_only=True):
@@ -75,6 +78,11 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     reported_at: Annotated[
         Timestamp, doc("when the hub raised an alert whose problem was already over; otherwise 0")
     ] = 0.0
+    is_advisory: Annotated[bool, doc("never critical, and does not fail `edgectl status`")] = False
+
+    @property
+    def is_critical(self) -> bool:
+        return self.kind in CRITICAL_KINDS and not self.is_advisory
 
     @property
     def is_resolution(self) -> bool:
@@ -87,3 +95,10 @@ class Alerts(Struct, frozen=True, kw_only=True):
 
     alerts: tuple[AlertRow, ...] = ()
     ended: Annotated[tuple[AlertRow, ...], doc("recently resolved alerts, newest first")] = ()
+    # Up to release 0.4.0, `edgectl status` fails on any unknown entry of `alerts`.
+    advisories: Annotated[tuple[AlertRow, ...], doc("the active alerts with `is_advisory`")] = ()
+
+    @property
+    def active(self) -> tuple[AlertRow, ...]:
+        """Return the active alerts, followed by the advisory ones."""
+        return (*self.alerts, *self.advisories)

@@ -83,7 +83,7 @@ def fetch_alerts(fleet: Fleet) -> tuple[AlertRow, ...]:
         response, _ = fleet.hub.list_alerts_if_changed("", 0.0)
     except ConfigError:
         return ()
-    return response.alerts if response else ()
+    return response.active if response else ()
 
 
 def _unplaced(fleet: Fleet, name: str) -> tuple[UnplacedRow, ...]:

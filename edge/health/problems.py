@@ -131,6 +131,9 @@ class Kind(Enum):
     VOLUME_VANISHED = _Names("volumes", "volume-vanished")
     VOLUME_LEFT_BEHIND = _Names("volumes", "data-left-behind")
     VOLUME_DIVERGED = _Names("volumes", "data-left-behind")
+    VOLUME_TAIL = _Names("volumes", "data-left-behind")
+    """It has only the writes that a failover may lose. It notifies once for each ``code``, and is
+    ``uncertain`` from when its alert may end."""
     VOLUME_DETACHED = _Names("volumes")
     REPLICATION_LAG = _Names("replication", "replication-lag")
     NO_COPY = _Names("replication", "replication-lag")
@@ -189,7 +192,7 @@ class Problem(Struct, frozen=True, gc=False):
     summary: str
     advice: str
     code: str = ""
-    """A device's state, or the kind of fault that it reports."""
+    """A device's state, the kind of fault that it reports, or what identifies a tail."""
     replicas: tuple[ReplicaRow, ...] = ()
     """The replicas that do not run as they should."""
     can_start_alert: bool = True

@@ -3,6 +3,8 @@
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
+from msgspec import structs
+
 from edge.api.alerts import AlertKind
 from edge.health import FleetRows, Kind, Problem, deployments
 from edge.text_utils import join_truncated
@@ -42,6 +44,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume
 }
 """Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""
+ADVISORY_KINDS = frozenset({Kind.VOLUME_TAIL})
 
 
 def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem]:
@@ -60,20 +63,27 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
         if first.kind is Kind.REPLICA_UNHEALTHY and first.subject.slot in down:
             continue  # the outage's alert inhibits it
         certain = (each for each in group if each.severity != "uncertain" and each.can_start_alert)
-        detected.append(
-            DetectedProblem(
-                kind=kind,
-                subject=subject,
-                site=first.subject.site,
-                text=join_truncated((each.summary for each in group), separator="; "),
-                advice=first.advice,
-                delay=_delay(first, rows),
-                only_sustains=all(each.sites <= silenced for each in certain),
-                began_at=first.began_at,
-                ended_at=first.ended_at,
-                is_site_offline=first.code == "site-offline",
-            )
+        entry = DetectedProblem(
+            kind=kind,
+            subject=subject,
+            site=first.subject.site,
+            text=join_truncated((each.summary for each in group), separator="; "),
+            advice=first.advice,
+            delay=_delay(first, rows),
+            only_sustains=all(each.sites <= silenced for each in certain),
+            began_at=first.began_at,
+            ended_at=first.ended_at,
+            is_site_offline=first.code == "site-offline",
+            is_advisory=all(each.kind in ADVISORY_KINDS for each in group),
         )
+        if all(each.kind is Kind.VOLUME_TAIL for each in group):
+            entry = structs.replace(
+                entry,
+                occurrence=f"{subject} {first.code}",
+                is_over=first.severity == "uncertain",
+                only_sustains=first.sites <= silenced,
+            )
+        detected.append(entry)
     return detected
 
 

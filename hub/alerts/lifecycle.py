@@ -8,12 +8,14 @@
   before then notifies nobody. Subjects that join later are announced together in an update.
 - An excursion joins an alert only before its notification, so that none waits for an update.
 - An excursion that resumes gets an update only if the latest notification described it as over.
+- An occurrence notifies exactly once, even if it was over before the hub learned of it.
+- Advisory problems share no alert with others, so that an alert's severity never changes.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field, structs
 
@@ -39,6 +41,8 @@ UPDATE_INTERVAL = 120.0
 REPEATED_UPDATE_INTERVAL = 3600.0
 """The same, for series that have had an update before: those of one alert may flap in turn."""
 ENDED_ALERTS_MAX = 100
+PAST_OCCURRENCES_MAX = 1000
+"""How many occurrences are remembered beyond the detected ones; a report may omit one briefly."""
 
 ProblemKey = tuple[AlertKind, str]
 GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
@@ -99,12 +103,13 @@ class AlertState(Struct, frozen=True, kw_only=True):
     """When each problem of an open alert stopped being detected."""
 
 
-def update_alerts(state: AlertState, problems: Iterable[DetectedProblem], now: float) -> AlertState:
+def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: float) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
-    current = {(each.kind, each.subject): each for each in problems}
-    alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
+    current = {(e.kind, e.subject): e for e in _without_repeats(problems, state.alerts)}
+    superseded = set(_superseded_keys(state.alerts, current))
+    alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects} - superseded
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
-    resolved = {
+    resolved = superseded | {
         key
         for key, since in absent.items()
         if now - since >= RESOLVE_DELAY or key[0] in IMMEDIATELY_RESOLVED_KINDS
@@ -121,6 +126,7 @@ def update_alerts(state: AlertState, problems: Iterable[DetectedProblem], now: f
     updated = AlertList(
         open=tuple(each for each in alerts if not each.ended_at),
         ended=(*reversed(ended), *state.alerts.ended)[:ENDED_ALERTS_MAX],
+        occurrences=_remember_occurrences(state.alerts.occurrences, problems, due),
     )
     joined = {(each.kind, each.subject) for each in due}
     return AlertState(
@@ -128,6 +134,40 @@ def update_alerts(state: AlertState, problems: Iterable[DetectedProblem], now: f
         pending_since={key: since for key, since in pending.items() if key not in joined},
         absent_since={key: since for key, since in absent.items() if key not in resolved},
     )
+
+
+def _without_repeats(
+    problems: Iterable[DetectedProblem], alerts: AlertList
+) -> Iterator[DetectedProblem]:
+    """Let an occurrence that has notified only sustain its alert, until it is over."""
+    notified = set(alerts.occurrences)
+    for problem in problems:
+        if problem.occurrence not in notified:
+            yield problem
+        elif not problem.is_over:
+            yield structs.replace(problem, only_sustains=True)
+
+
+def _superseded_keys(
+    alerts: AlertList, current: Mapping[ProblemKey, DetectedProblem]
+) -> Iterator[ProblemKey]:
+    """Yield the subjects that need a new alert, for another severity or a new occurrence."""
+    for alert in alerts.open:
+        for subject in alert.subjects:
+            problem = current.get((alert.kind, subject))
+            if problem is None or problem.only_sustains:
+                continue
+            if problem.occurrence or problem.is_advisory != alert.is_advisory:
+                yield alert.kind, subject
+
+
+def _remember_occurrences(
+    notified: Sequence[str], problems: Iterable[DetectedProblem], due: Iterable[DetectedProblem]
+) -> tuple[str, ...]:
+    kept = {each.occurrence for each in problems}
+    kept.update([each for each in notified if each not in kept][-PAST_OCCURRENCES_MAX:])
+    new = (each.occurrence for each in due if each.occurrence)
+    return (*(each for each in notified if each in kept), *new)
 
 
 def _update(
@@ -217,22 +257,37 @@ def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
 def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float) -> list[Alert]:
     """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
-    for kind in dict.fromkeys(each.kind for each in due):
-        problems = [each for each in due if each.kind == kind]
-        matches = [index for index, each in enumerate(result) if _has_same_cause(each, kind, now)]
+    for group in dict.fromkeys((each.kind, each.is_advisory) for each in due):
+        problems = [each for each in due if (each.kind, each.is_advisory) == group]
+        matches = [i for i, each in enumerate(result) if _has_same_cause(each, problems[0], now)]
         if matches:
             result[matches[-1]] = _add_problems(result[matches[-1]], problems, now)
         else:
-            new = Alert(id=f"{kind}-{now:.0f}", kind=kind, text="", began_at=now, joined_at=now)
-            result.append(_add_problems(new, problems, now))
+            result.append(_start_alert(problems, now))
     return result
 
 
-def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
-    if kind == "metric-limit" and alert.is_told:
+def _start_alert(problems: list[DetectedProblem], now: float) -> Alert:
+    first = problems[0]
+    empty = Alert(
+        id=f"{first.kind}{'-advisory' if first.is_advisory else ''}-{now:.0f}",
+        kind=first.kind,
+        text="",
+        began_at=now,
+        joined_at=now,
+        is_advisory=first.is_advisory,
+    )
+    alert = _add_problems(empty, problems, now)
+    return _mark_notified(alert, problems, now) if first.occurrence else alert
+
+
+def _has_same_cause(alert: Alert, problem: DetectedProblem, now: float) -> bool:
+    if (alert.kind, alert.is_advisory) != (problem.kind, problem.is_advisory):
+        return False
+    if alert.is_told and (problem.kind == "metric-limit" or problem.occurrence):
         return False
     is_near = abs(now - alert.began_at) <= ALERT_GROUPING_WINDOW
-    return alert.kind == kind and not alert.ended_at and is_near
+    return not alert.ended_at and is_near
 
 
 def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> Alert:
@@ -269,7 +324,8 @@ def summarise_alert(
     if len(subjects) == 1 and len(problems) == 1:
         return problems[0].text, problems[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
-    if kind.startswith("metric") and len(problems) == len(subjects):  # no view has the details
+    needs_details = kind.startswith("metric") or any(each.is_advisory for each in problems)
+    if needs_details and len(problems) == len(subjects):  # no other view may have them
         first = min(problems, key=lambda each: each.is_site_offline)
         return f"{len(subjects)} {summary}: {_format_details(problems)}", first.advice or advice
     if kind == "certificate-ending" and problems:  # `doctor` knows most only from this alert

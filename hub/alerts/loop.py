@@ -166,7 +166,8 @@ class AlertEvaluator(Struct, kw_only=True):
     def _publish(self) -> None:
         alerts = self.published = self.state.alerts
         self.writer.alerts = Alerts(
-            alerts=tuple(each.row for each in alerts.open),
+            alerts=tuple(each.row for each in alerts.open if not each.is_advisory),
+            advisories=tuple(each.row for each in alerts.open if each.is_advisory),
             ended=tuple(each.row for each in alerts.ended),
         )
         self.writer.queue.queue_fleet_wide_messages()

@@ -31,6 +31,12 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     ended_at: float = 0.0
     is_site_offline: bool = False
     """Whether an outage of the whole site explains the problem."""
+    is_advisory: bool = False
+    """As in `AlertRow`."""
+    occurrence: str = ""
+    """If set, the problem notifies at once, and never again with the same value."""
+    is_over: bool = False
+    """For an occurrence: whether its alert can end after that notification."""
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -65,6 +71,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     problem_ended_at: float = 0.0
     reported_at: float = 0.0
     """Set if the problems were over before the alert was raised."""
+    is_advisory: bool = False
 
     @property
     def row(self) -> AlertRow:
@@ -81,6 +88,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             count=len(self.subjects),
             sites=self.sites[:ALERT_SUBJECTS_MAX],
             is_resolving=self.is_resolving,
+            is_advisory=self.is_advisory,
         )
 
 
@@ -91,3 +99,5 @@ class AlertList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The active alerts, oldest first."""
     ended: tuple[Alert, ...] = ()
     """The most recently ended alerts, newest first."""
+    occurrences: tuple[str, ...] = ()
+    """The values of `DetectedProblem.occurrence` that have notified, oldest first."""

@@ -25,6 +25,7 @@ def encode_alerts(alerts: AlertList) -> str:
         open=tuple(each for each in alerts.open if each.kind in ORIGINAL_KINDS),
         ended=tuple(each for each in alerts.ended if each.kind in ORIGINAL_KINDS),
         newer=tuple(e for e in (*alerts.open, *alerts.ended) if e.kind not in ORIGINAL_KINDS),
+        occurrences=alerts.occurrences,
     )
     return msgspec.json.encode(stored).decode()
 
@@ -41,4 +42,5 @@ def decode_alerts(text: str) -> AlertList:
     return AlertList(
         open=tuple(sorted(active, key=lambda each: each.began_at)),
         ended=tuple(sorted(ended, key=lambda each: -each.ended_at)),
+        occurrences=stored.occurrences,
     )

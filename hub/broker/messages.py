@@ -93,7 +93,7 @@ def messages_after_reconnect(
 
 def alert_messages(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[RetainedMessage]:
     """Yield the alerts as plain JSON; a resolved alert is cleared after an hour."""
-    for alert in (*alerts.alerts, *alerts.ended):
+    for alert in (*alerts.active, *alerts.ended):
         resolved_at = alert.reported_at or alert.ended_at
         is_shown = not resolved_at or now - resolved_at < RESOLVED_ALERT_TTL
         text = msgspec.json.encode(alert) if is_shown else b""

@@ -64,7 +64,7 @@ class DashboardService:
             hubs=self._writer.hubs,
             zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
             events=await self._writer.database.events(None, RECENT_EVENTS_MAX),
-            alerts=self._writer.alerts.alerts,
+            alerts=self._writer.alerts.active,
             metrics=self._writer.history,
         )
         return snapshot.take_snapshot(self._writer.state, extras, now)

@@ -22,6 +22,7 @@ ALERT_JSON_FIELDS = (
     "subjects",
     "count",
     "sites",
+    "is_advisory",
 )
 
 
@@ -37,7 +38,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
             reply, etag = fleet.hub.list_alerts_if_changed(last_etag, wait)
             if reply is None:
                 return None, etag
-            rows = (*reversed(reply.ended), *reply.alerts) if is_all else reply.alerts
+            rows = (*reversed(reply.ended), *reply.active) if is_all else reply.active
             if not rows and not last_etag:
                 terminal.print_message("No active alerts.")
             return rows, etag

@@ -92,8 +92,8 @@ def summarise(
         _rollout(row, verified.get(row.name), replicas[row.name], by_rollout[row.name])
         for row in rows.rollouts
     )
-    has_alert = not all(map(is_reminder, alerts))
-    by_urgency = sorted(alerts, key=lambda e: (is_reminder(e), e.is_resolving, -e.began_at))
+    has_alert = not all(map(_is_ok, alerts))
+    by_urgency = sorted(alerts, key=lambda e: (_is_ok(e), e.is_resolving, -e.began_at))
     return Overview(
         fleet=rows.ledger.fleet,
         ok=not (problems or has_alert or any(each.state in {"above", "below"} for each in series)),
@@ -175,9 +175,13 @@ def _other_problem(problem: Problem) -> Item:
     return Item(name=name, state=state, ok=False, detail=problem.summary)
 
 
+def _is_ok(alert: AlertRow) -> bool:
+    return alert.is_advisory or is_reminder(alert)
+
+
 def _alert(row: AlertRow) -> Item:
     """Scripts rely on the state `active`, so only the text shows that an alert is resolving."""
-    return Item(name=row.kind, state="active", ok=is_reminder(row), detail=row.text)
+    return Item(name=row.kind, state="active", ok=_is_ok(row), detail=row.text)
 
 
 def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:

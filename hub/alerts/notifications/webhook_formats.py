@@ -31,9 +31,6 @@ ALERTMANAGER_EXPIRY = HOUR
 """Seconds until Alertmanager resolves an alert that is not sent again; outlasts a hub reboot."""
 LATE_ALERT_LIFETIME = 900.0
 """Seconds for which a finished excursion fires there; longer than the usual ``group_interval``."""
-CRITICAL_KINDS = frozenset(
-    {"workload-down", "device-gone", "hub-write-failed", "data-left-behind", "volume-vanished"}
-)
 SUMMARY_MAX_CHARS, ADVICE_MAX_CHARS = 600, 200
 """With the title, these fit Discord's 2,000 UTF-16 units and ntfy's 4,096 bytes."""
 GROUP_MENTION = re.compile(r"@(?=all|channel|everyone|here)", re.IGNORECASE)
@@ -134,7 +131,7 @@ def _discord_body(title: str, text: str) -> bytes:
 
 
 def _ntfy_headers(title: str, row: AlertRow) -> dict[str, str]:
-    is_urgent = row.kind in CRITICAL_KINDS and not row.is_resolution
+    is_urgent = row.is_critical and not row.is_resolution
     return {
         "Content-Type": "text/plain; charset=utf-8",
         "Title": title,
@@ -145,7 +142,7 @@ def _ntfy_headers(title: str, row: AlertRow) -> dict[str, str]:
 
 def _alertmanager_body(row: AlertRow, fleet: str, now: float) -> bytes:
     """Labels identify an alert there, so whatever can change is an annotation."""
-    severity = "critical" if row.kind in CRITICAL_KINDS else "warning"
+    severity = "critical" if row.is_critical else "warning"
     expiry = messages.TEST_ALERT_LIFETIME if row.kind == messages.TEST_KIND else ALERTMANAGER_EXPIRY
     annotations = {
         "summary": to_single_line(row.text, SUMMARY_MAX_CHARS),
