@@ -60,11 +60,15 @@ class DeviceSpec:
     """The device files and CDI names that the device has."""
     is_replacement: bool = False
     """Whether the device has taken the name of a revoked one."""
+    serial: str = ""
+    """Gives different keys to successive replacements."""
+    enrolment: tuple[bytes, bytes] | None = None
+    """The join token and the enrolment record, if the device has joined with a real join file."""
 
     @property
     def key_name(self) -> str:
         """Return the name from which the device's keys are derived."""
-        return f"{self.name} replacement" if self.is_replacement else self.name
+        return f"{self.name} replacement{self.serial}" if self.is_replacement else self.name
 
     @property
     def signing_key(self) -> SigningKey:
@@ -204,6 +208,8 @@ def signed_enrolment_record(name: str, site: str, key_name: str = "") -> tuple[M
 
 def signed_enrolment(spec: DeviceSpec) -> tuple[bytes, bytes]:
     """Return a device's join token and its enrolment record."""
+    if spec.enrolment:
+        return spec.enrolment
     replaces = spec.name if spec.is_replacement else ""
     record = signed_enrolment_record(spec.name, spec.site, spec.key_name)[1]
     return signed_join_token(spec.site, replaces), record

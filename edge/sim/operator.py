@@ -47,7 +47,8 @@ class SimOperator:
             self._post(fleet.signed_device_approval(node.spec))
         for site in self.scenario.sites:
             local = [n.name for n in self.nodes.values() if n.spec.site == site]
-            self._set_voters(site, self.scenario.voters.get(site, tuple(local)))
+            if voters := self.scenario.voters.get(site, tuple(local)):
+                self._set_voters(site, voters)
         for name, workloads in sorted(self.scenario.deployments.items()):
             together = name in self.scenario.together
             self.manifests[name] = SimManifest(name=name, workloads=workloads, together=together)

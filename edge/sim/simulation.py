@@ -101,13 +101,20 @@ class Simulation:
 
     def replace_device(self, name: str) -> None:
         """Scrap a device, and boot one with its name, new keys and an empty disk."""
+        old = self.nodes[name].spec
+        spec = replace(old, is_replacement=True)
+        self.nodes[name].cut_power()
+        self.operator.replace_device(old, spec)
+        self.swap_hardware(spec)
+
+    def swap_hardware(self, spec: fleet.DeviceSpec) -> None:
+        """Boot a blank device in place of the one with its name. The hub is not informed."""
+        name = spec.name
         old = self.nodes[name]
         old.cut_power()
         with self.oracle.allow_loss(name):
             self.oracle.disks.pop(name, None)
         self.monitor.on_disk_restored(old)
-        spec = replace(old.spec, is_replacement=True)
-        self.operator.replace_device(old.spec, spec)
         self.environment.names[spec.id] = name
         self.nodes[name] = SimDevice(spec=spec, environment=self.environment, on_start=old.on_start)
         self.nodes[name].boot()

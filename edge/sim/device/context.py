@@ -13,8 +13,9 @@ from edge.sim.device.runtime import SimRuntime
 from edge.sim.device.updater import SimDownloader
 from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop
-from edge.sim.fleet import DeviceSpec
+from edge.sim.fleet import SIM_START_TIME, DeviceSpec
 from netmesh.view import Address
+from node.runs.clock import MAX_NTP_WAIT_SECONDS
 from node.settings import Settings
 from node.upgrade.exchange import Exchange
 
@@ -32,6 +33,7 @@ class DaemonContext:
     containers: SimRuntime
     booted_at: float
     wall: Callable[[], float]
+    has_ntp_time: Callable[[], bool]
     address: Callable[[], str]
     journal: SimJournal
     send: Callable[[bytes, Address], None]
@@ -48,3 +50,14 @@ class DaemonContext:
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
     loss: Callable[[], float]
     """Returns the fraction of packets that the network loses now."""
+
+    def recall_time(self, simulated: float) -> float | None:
+        """Return a stored time in seconds since boot, or None while the clock is not trusted.
+
+        As in the replication service, only the wall clock dates what happened before the boot.
+        """
+        if simulated >= self.booted_at or self.has_ntp_time():
+            return simulated - self.booted_at
+        uptime = self.kernel.now - self.booted_at
+        age = self.wall() - (SIM_START_TIME + simulated)
+        return uptime - age if uptime >= MAX_NTP_WAIT_SECONDS and age >= 0 else None

@@ -75,6 +75,9 @@ class SimEnvironment:
     """Called before a container's first write."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
+    write_interval: float = WRITE_INTERVAL
+    on_event: Callable[[str, Event], None] = lambda _name, _event: None
+    """Called with a device's name for each of its events."""
     folder: Path = FAKE_PATH
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
     """The device at each network address."""
@@ -103,6 +106,7 @@ class SimDevice:
     booted_at: float = 0.0
     clock_offset: float = 0.0
     """Seconds by which the wall clock is ahead of the simulation's."""
+    has_ntp_time: bool = True
     is_on: bool = False
     is_asleep: bool = False
     wakes_at: float = 0.0
@@ -353,7 +357,9 @@ class SimDevice:
         if not self.is_asleep:
             for volume, mounted in self.mounted_volumes(run).items():
                 self.environment.oracle.write(run, volume, mounted)
-        self.environment.kernel.after(WRITE_INTERVAL, lambda: self._write_rows(run))
+        self.environment.kernel.after(
+            self.environment.write_interval, lambda: self._write_rows(run)
+        )
 
     def _connect(self, device: str) -> SimDriver | None:
         shared = self.environment
@@ -396,6 +402,7 @@ class SimDevice:
             shared.kernel.after(latency, lambda: target.receive_datagram(datagram, source))
 
     def _on_event(self, event: Event) -> None:
+        self.environment.on_event(self.name, event)
         if event.kind in TIMELINE_EVENT_KINDS:
             slot = event.subject if "/" in event.subject else ""
             text = event.text if slot else f"{event.subject}: {event.text}"
@@ -413,6 +420,7 @@ class SimDevice:
             containers=self.containers,
             booted_at=self.booted_at,
             wall=self.wall_clock_time,
+            has_ntp_time=lambda: self.has_ntp_time,
             address=lambda: self.address,
             journal=self.journal,
             send=self._send,

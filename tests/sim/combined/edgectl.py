@@ -53,6 +53,7 @@ class Process(threading.Thread):
         self.exit_code: int | None = None
         self.documents: list[Document] = []
         """The documents that the hub has accepted from this command."""
+        self.output = ""
         self._simulation = simulation
         self._on_exit = on_exit
         self._crash: Exception | None = None
@@ -82,6 +83,7 @@ class Process(threading.Thread):
         with redirect_stdout(output), redirect_stderr(output):
             self._may_continue.put(item=True)
             has_ended = self._has_ended.get()
+        self.output += output.getvalue()
         for line in output.getvalue().splitlines():
             self._simulation.log("output", "ctl", line)
         if self._crash:
