@@ -6,13 +6,14 @@ from edge import replicated_data
 from edge.api.nodes import NodeRow
 from edge.health.problems import Kind, Problem, deployment_subject, device_subject
 from edge.health.rows import FleetRows
+from edge.model.replication import TAILS_FEATURE
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
 from edge.replicated_data import DeviceData, ReplicatedUnit
 from edge.text_utils import join_truncated
 
 MAX_NAMED_VOLUMES = 3  # in one message
-BLOCKED_ADVICE = "edgectl volumes, and remove the diverged versions that you do not need"
+BLOCKED_ADVICE = "upgrade the site's devices, or remove diverged versions; see `edgectl volumes`"
 
 
 def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
@@ -66,7 +67,10 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
             summary = (
                 f"volume {name} has diverged: it may have writes that the running replica lacks"
             )
-            if replicated_data.uses_replication([deployment]):
+            if (
+                replicated_data.uses_replication([deployment])
+                and TAILS_FEATURE not in device.features
+            ):
                 summary += f"; {_describe_standby_limit(device, deployment.name, origin)}"
             yield Problem(
                 Kind.VOLUME_DIVERGED,
@@ -79,7 +83,7 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
 
 def _is_at_standby_limit(device: NodeRow, deployment: str, names: Iterable[str]) -> bool:
     count = data_moves.count_diverged(device.volumes or (), deployment, names)
-    return count >= data_moves.MAX_DIVERGED_VOLUMES
+    return count >= data_moves.MAX_DIVERGED_VOLUMES and TAILS_FEATURE not in device.features
 
 
 def _describe_standby_limit(device: NodeRow, deployment: str, volume: str) -> str:

@@ -12,6 +12,8 @@ REPLICATION_FEATURE = "replication"
 """Reported by a device that can replicate and move volumes."""
 VERSIONS_FEATURE = "volume-versions"
 """Reported by a device that identifies data by volume name, and keeps restore points."""
+TAILS_FEATURE = "volume-tails"
+"""Reported by a device that tells tails from forks, and is a standby however many it has."""
 MIN_SYNC_INTERVAL = 10.0
 MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2

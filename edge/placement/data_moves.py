@@ -21,7 +21,7 @@ from edge.placement.filters import Ask
 from edge.placement.views import NodeView
 
 MAX_DIVERGED_VOLUMES = 2
-"""A device with this many diverged versions of a volume is no standby for that volume."""
+"""With this many diverged versions of a volume, a device without `TAILS_FEATURE` is no standby."""
 _DIVERGED_SUFFIX = re.compile(r"-diverged-[1-9][0-9]{0,3}\Z")
 
 

@@ -6,7 +6,7 @@ from edge import __version__, conditions, secret_files, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
-from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
+from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
 from edge.upgrades import releases
 from node.desired import deletions, inventory
@@ -35,6 +35,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         IMAGE_VOLUMES_FEATURE,
         REPLICATION_FEATURE,
         VERSIONS_FEATURE,
+        TAILS_FEATURE,
         NO_TIMEOUT_FEATURE,
     )
     packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()

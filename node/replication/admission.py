@@ -4,16 +4,15 @@ The sender checks only what operators have signed, so that neither a hub nor a s
 have data sent anywhere. The receiver checks whether it could run the replicas.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from edge import placement
 from edge.model import Workload
 from edge.names import Slot, deployment_of
-from edge.placement import Ask, Load, NodeView, data_moves, volumes
+from edge.placement import Ask, Load, NodeView, volumes
 from edge.trust import Ledger, secrets
 from node.containers import stored_volumes
 from node.containers.replica import Replica
-from node.containers.stored_volumes import StoredVolume
 from node.desired import eligibility
 from node.replication.models import Snapshot
 from node.replication.units import UnitSpec
@@ -77,17 +76,6 @@ def volume_conflict(spec: UnitSpec, assigned: Iterable[Replica]) -> str:
         is_other = replica.slot not in spec.unit.slots
         if shared and is_other and replica.deployment == spec.unit.deployment:
             return f"its own volume {min(shared)} is in use by {replica.slot}"
-    return ""
-
-
-def diverged_limit(spec: UnitSpec, stored: Collection[StoredVolume], node: str) -> str:
-    """Return why a device has too much diverged data to be a standby, or ""."""
-    names = [each.volume for each in stored if each.deployment == spec.unit.deployment]
-    for volume in spec.unit.volumes:
-        versions = data_moves.diverged_versions(volume, names)
-        if len(versions) >= data_moves.MAX_DIVERGED_VOLUMES:
-            advice = f"compare them with `edgectl volumes --on {node}`, and remove one"
-            return f"has too many diverged volumes; {advice}"
     return ""
 
 

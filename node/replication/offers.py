@@ -75,10 +75,6 @@ def _capacity_problem(
         return problem
     if inputs.local.is_assigned or offer.return_reason:
         return ""
-    if offer.mode == "snapshot" and (
-        problem := admission.diverged_limit(spec, site.stored or (), inputs.name(inputs.me))
-    ):
-        return problem
     node = failover.nodes.get(inputs.me)
     is_rebooting = offer.mode != "snapshot" and inputs.me in failover.in_downtime
     if node is None or site.is_leaving or is_rebooting:

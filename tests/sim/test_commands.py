@@ -159,7 +159,7 @@ def test_strict_replica_moves_after_a_failover_while_its_first_device_is_down(
     assert running() == [target]
 
 
-def test_replication_is_reported_as_soon_as_failovers_have_blocked_every_standby(world) -> None:
+def test_replication_continues_after_many_failovers(world) -> None:
     replicate = {"every": "10s", "failover_after": "5s", "max_lag": "1h"}
     db = SERVICE | {"failover": "strict", "volumes": ["data:/data"], "replicate": replicate}
     assert deploy(world, {"db": db}) == ExitCode.OK
@@ -170,7 +170,10 @@ def test_replication_is_reported_as_soon_as_failovers_have_blocked_every_standby
         world.run_for(20)
         owner.boot()
         world.run_for(20)
-    assert Kind.REPLICATION_BLOCKED in {each.kind for each in diagnosis.current_problems()}
+    world.run_for(20)
+    copies = (copy for node in world.nodes.values() for copy in node.storage.copies.values())
+    assert any(world.kernel.now - copy.taken_at < 15 for copy in copies)
+    assert Kind.REPLICATION_BLOCKED not in {each.kind for each in diagnosis.current_problems()}
 
 
 def test_group_moves_with_its_replicated_job_if_a_drain_may_leave_data(world) -> None:

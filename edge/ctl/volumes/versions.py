@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator
 from edge.api.nodes import NodeRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.volumes.rows import FleetVolumes, PointRow, VersionRow, VolumeRow
+from edge.model.replication import TAILS_FEATURE
 from edge.placement import data_moves
 from edge.remote.bodies import VolumeRequest, VolumeVersion
 from edge.text_utils import join_truncated
@@ -122,13 +123,13 @@ def _is_complete(row: VersionRow) -> bool:
 def standby_warning(
     node: NodeRow, deployment: str, unit: Collection[str], promoted: Collection[str] = ()
 ) -> str:
-    """Return a warning if one more diverged version keeps a device from being a standby, or "".
+    """Return a warning if one more diverged version bars an older device as a standby, or "".
 
     ``promoted`` names the device's volumes that become current.
     """
     stored = (each for each in node.volumes or () if each.volume not in promoted)
     count = 1 + data_moves.count_diverged(stored, deployment, unit)
-    if count < data_moves.MAX_DIVERGED_VOLUMES:
+    if count < data_moves.MAX_DIVERGED_VOLUMES or TAILS_FEATURE in node.features:
         return ""
     return (
         f"warning: this may leave {node.name} with {count} diverged versions, too many to be a"

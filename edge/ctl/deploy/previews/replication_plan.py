@@ -15,7 +15,7 @@ from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover.prediction import Prediction
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
-from edge.model.replication import VERSIONS_FEATURE, Replicate
+from edge.model.replication import TAILS_FEATURE, VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation, data_moves, slot_kinds, volumes
 from edge.text_utils import format_reasons, join_truncated, pluralise
@@ -171,7 +171,7 @@ def _shortage(
     reasons = format_reasons(by_reason)
     advice = "add a suitable device to the site"
     if TOO_MANY_DIVERGED in by_reason:
-        advice = "compare them with `edgectl volumes`, and remove those that you do not need"
+        advice = "upgrade edge-node, or remove those that you do not need; see `edgectl volumes`"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
         advice = f"run `edgectl node approve {' '.join(unapproved)}`"
         if any(each.secrets for each in data_moves.replicated_workloads(deployment, workload)):
@@ -192,7 +192,7 @@ def _unsuitable_reason(
         return reason
     names = {name for each in unit for name in volumes.named_volumes(each)}
     diverged = data_moves.count_diverged(node.volumes or (), deployment.name, names)
-    if diverged >= data_moves.MAX_DIVERGED_VOLUMES:
+    if diverged >= data_moves.MAX_DIVERGED_VOLUMES and TAILS_FEATURE not in node.features:
         return TOO_MANY_DIVERGED
     if node.name not in approved:
         return NOT_APPROVED
