@@ -95,6 +95,17 @@ def external_addresses(state: NetworkState) -> tuple[str, ...]:
     return tuple(each for each in ranked if each not in inside) or ranked
 
 
+def connected_lan_addresses(state: NetworkState) -> tuple[InterfaceAddress, ...]:
+    """Return the addresses of the Ethernet and Wi-Fi interfaces that have a carrier."""
+    connected = {
+        each.index
+        for each in state.interfaces
+        if each.has_carrier and each.mac and _role(each, state) <= InterfaceRole.LAN
+    }
+    usable = (each for each in state.addresses if is_usable_by_peers(each.address))
+    return tuple(each for each in usable if each.interface in connected)
+
+
 def best_address_on_interface(state: NetworkState, address: str) -> str:
     """Return the preferred address on the same interface as ``address``, else ``address``.
 

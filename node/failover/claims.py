@@ -6,6 +6,7 @@ entries, so a claim is resent only when it changes or when a peer appears that m
 """
 
 from collections.abc import Mapping
+from enum import IntEnum
 from typing import Annotated, Literal
 
 import msgspec
@@ -23,6 +24,21 @@ CLAIMED_REPLICA_STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting
 """The gossiped states of a replica; each is sent as its index in this tuple."""
 
 
+class Side(IntEnum):
+    """The side of a network split on which replicated data was used. The higher one is kept."""
+
+    UNKNOWN = 0
+    """Only ``rejoin`` decides: for other replicas, other policies, and releases up to 0.4.0."""
+    UNPLUGGED = 1
+    NOT_SERVING = 2
+    """The replicas have not been healthy yet."""
+    NO_CARRIER = 3
+    """Like `UNPLUGGED`, but in a pair that may be cabled directly."""
+    CARRIER = 4
+    GATEWAY = 5
+    MAJORITY = 6
+
+
 class _Body(msgspec.Struct, frozen=True, array_like=True):
     term: Counter
     version: Counter
@@ -31,6 +47,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
     running_for: Annotated[float, Meta(ge=0, le=1e10)]
     ended: Counter = 0
     is_offered: bool = False
+    side: Side = Side.UNKNOWN
 
 
 class OwnershipClaim(Struct, frozen=True, kw_only=True):
@@ -48,6 +65,7 @@ class OwnershipClaim(Struct, frozen=True, kw_only=True):
     """For a job: its last finished run (see `edge.model.ReplicaStatus.ended`)."""
     is_offered: bool = False
     """Whether the device asks a neighbour to take the replica over (`node.failover.handover`)."""
+    side: Side = Side.UNKNOWN
 
     @property
     def is_running_or_starting(self) -> bool:
@@ -64,6 +82,8 @@ def encode(claim: OwnershipClaim) -> bytes:
     state = CLAIMED_REPLICA_STATES.index(claim.state)
     running_for = float(round(claim.running_for, 1))
     body = (claim.term, claim.version, state, claim.is_healthy, running_for)
+    if claim.side:
+        return msgspec.msgpack.encode((*body, claim.ended, claim.is_offered, claim.side))
     if claim.is_offered:
         return msgspec.msgpack.encode((*body, claim.ended, True))
     return msgspec.msgpack.encode((*body, claim.ended) if claim.ended else body)
@@ -86,6 +106,7 @@ def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
         running_for=fields.running_for,
         ended=fields.ended,
         is_offered=fields.is_offered,
+        side=fields.side,
     )
 
 

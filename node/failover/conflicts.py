@@ -17,8 +17,7 @@
   that device, whatever its term.
 - At-most-once (``strict``) replicas follow their lease: no claim counts while this device holds it.
   It still outbids a higher term, or peers would look for the replica elsewhere long after the
-  claimant gave up. A peer whose recorded owner is reachable but claims nothing accepts the device
-  that does claim the replica, whatever its term.
+  claimant gave up. A term that never won a lease is not recorded for another device.
 
 When two devices run one replica and reconnect, the workload's ``rejoin`` policy says which copy
 stays. All devices compute the same answer from the same claims, without negotiating:
@@ -26,20 +25,20 @@ stays. All devices compute the same answer from the same claims, without negotia
 - ``keep_original``: the owner before the takeover;
 - ``keep_taker``: the highest term;
 - ``keep_longest``: the copy with the longest uninterrupted run. A partition then restarts nothing
-  that never stopped, and a rebooted device yields to its replacement.
+  that never stopped, and a rebooted device yields to its replacement. For replicated data, the
+  side of the split that clients could reach comes first (`node.replication.sides`).
 """
 
 import hashlib
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
 from edge.placement import data_moves
 from node.failover import claims
-from node.failover.claims import OwnershipClaim
+from node.failover.claims import OwnershipClaim, Side
 from node.failover.models import FailoverEvent, FailoverInput
 from node.failover.owners import OwnershipTable
 
@@ -57,6 +56,7 @@ class CompetingOwner(Struct, frozen=True, kw_only=True):
     term: int
     running_for: float
     """The replica's uptime on that device in seconds; 0.0 if it is not running yet."""
+    side: Side = Side.UNKNOWN
 
 
 def choose_surviving_owner(
@@ -69,6 +69,9 @@ def choose_surviving_owner(
             if contender.device == original:
                 return contender
     if policy == "keep_longest":
+        if all(each.side for each in ordered):
+            best_side = max(each.side for each in ordered)
+            ordered = [each for each in ordered if each.side == best_side]
         minimum = max(each.running_for for each in ordered) - UPTIME_TIE_TOLERANCE_SECONDS
         ordered = [each for each in ordered if each.running_for >= minimum]
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
@@ -149,8 +152,6 @@ class ConflictResolver(Struct, kw_only=True):
         """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.owner_device_id(slot)
         better = [each for each in holding if each.term > self.ownership.current_term(slot)]
-        if not better and self._is_owner_stale(slot, owner):
-            better = self._next_term(slot, holding)
         if not better:
             return self._follow_only_claimant(slot, holding)
         if self._is_held_by(owner, holding, better):
@@ -165,24 +166,32 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_only_claimant(
         self, slot: Slot, holding: list[OwnershipClaim]
     ) -> list[FailoverEvent]:
-        """Accept the only device that runs an ``available`` replica, although its term is lower.
+        """Accept the only device that runs a replica, although its term is no higher.
 
         This happens if the recorded owner gave the replica up, or died, before that device saw its
         claim. Both must have been in their state for a while, so that their gossip is current.
         """
         owner = self.ownership.owners.get(slot)
         peers = self.snapshot.view.peers
-        reachable = [each.device for each in holding if self._is_reachable(each.device)]
+        reachable = [each for each in holding if self._is_reachable(each.device)]
         if owner is None or owner.device not in peers or len(reachable) != 1:
             return []
-        (device,) = reachable
-        is_strict = self.snapshot.movable[slot].is_strict
+        (claim,) = reachable
+        device = claim.device
         is_planned = self.snapshot.planned.get(slot) == (owner.device, owner.term)
         changed_at = max(peers[device].since, peers[owner.device].since)
         is_settled = self.now - changed_at >= TAKEOVER_RACE_WINDOW
-        if device == owner.device or is_strict or is_planned or not is_settled:
+        if device == owner.device or is_planned:
             return []
-        self.ownership.correct_owner(slot, device)
+        if self.snapshot.movable[slot].is_strict:
+            is_gone = is_settled and not self._is_reachable(owner.device)
+            if not (is_gone or self._is_owner_stale(slot, owner.device)):
+                return []
+            self.ownership.follow_lease(slot, device, max(claim.term, self.snapshot.hub_term(slot)))
+        elif is_settled:
+            self.ownership.correct_owner(slot, device)
+        else:
+            return []
         text = f"replica moved to {self.snapshot.peer_name(device)}, the only device that runs it"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
@@ -193,22 +202,11 @@ class ConflictResolver(Struct, kw_only=True):
         failover plan does not name it. This happens after it failed to get the lease and gave the
         replica up.
         """
-        peer = self.snapshot.view.peers.get(owner)
-        if not self.snapshot.movable[slot].is_strict or peer is None:
-            return False
+        peer = self.snapshot.view.peers[owner]
         is_silent = all(each.device != owner for each in self.claimed[slot])
         is_reachable = peer.state == "alive" and self.now - peer.since >= TAKEOVER_RACE_WINDOW
         is_planned = self.snapshot.planned.get(slot, ("", 0))[0] == owner
         return is_silent and is_reachable and not is_planned
-
-    def _next_term(self, slot: Slot, holding: list[OwnershipClaim]) -> list[OwnershipClaim]:
-        """Return the only reachable device's claim to a replica, with the next takeover counter.
-
-        The list is empty unless exactly one reachable device claims the replica.
-        """
-        reachable = [each for each in holding if self._is_reachable(each.device)]
-        term = self.ownership.current_term(slot) + 1
-        return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
     def _is_held_by(
         self, owner: str, holding: list[OwnershipClaim], better: list[OwnershipClaim]
@@ -235,7 +233,9 @@ class ConflictResolver(Struct, kw_only=True):
             return self._keep(slot, rivals)
         if self._is_unproved(slot, other):
             return self._outbid(slot, rivals)
-        return self._yield(slot, other, movable.workload.rejoin)
+        had_clients = other.side > self.snapshot.sides.get(slot, Side.UNKNOWN) > Side.UNKNOWN
+        why = "it was better connected during the split" if had_clients else movable.workload.rejoin
+        return self._yield(slot, other, why)
 
     def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
@@ -251,12 +251,14 @@ class ConflictResolver(Struct, kw_only=True):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         uptime = self.snapshot.local_state(slot).running_for
-        mine = CompetingOwner(device=self.me, term=owner.term, running_for=uptime)
+        side = self.snapshot.sides.get(slot, Side.UNKNOWN)
+        mine = CompetingOwner(device=self.me, term=owner.term, running_for=uptime, side=side)
         others = [
             CompetingOwner(
                 device=each.device,
                 term=each.term,
                 running_for=each.running_for if each.state == "running" else 0.0,
+                side=each.side,
             )
             for each in rivals
         ]

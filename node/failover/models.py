@@ -11,7 +11,7 @@ from edge.names import Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
-from node.failover.claims import OwnershipClaim
+from node.failover.claims import OwnershipClaim, Side
 from node.lease.groups import LeaseGroup
 from node.lease.protocol import Lease, LeaseMessage
 
@@ -84,6 +84,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The replicas whose data a neighbour has handed to this device."""
     copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
     """For replicated or moving data: the only devices that may take over, the best first."""
+    sides: Mapping[Slot, Side] = field(default_factory=dict)
+    """For this device's replicated data: its side in the current or last network split."""
     lease_groups: Mapping[Slot, LeaseGroup] = field(default_factory=dict)
     """The at-most-once members of each co-located group, by the group's first replica."""
     planned_members: frozenset[Slot] = frozenset()
@@ -93,6 +95,10 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         """Return the leases that a replica depends on, if it is at-most-once."""
         running = frozenset([slot] if self.local_state(slot).is_running else [])
         return self.lease_groups.get(slot) or LeaseGroup(required=(slot,), running=running)
+
+    def hub_term(self, slot: Slot) -> int:
+        """Return a replica's highest term in the hub's documents."""
+        return max(self.assigned.get(slot, 0), self.planned.get(slot, ("", 0))[1])
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""

@@ -130,6 +130,14 @@ class OwnershipTable(Struct):
         self.owners[slot] = ReplicaOwner(device=device, term=self.current_term(slot))
         self._reset_conflict(slot)
 
+    def follow_lease(self, slot: Slot, device: str, term: int) -> None:
+        """Record the holder of a ``strict`` replica's lease in its own term, even a lower one.
+
+        A term that never won a lease would hide the next takeover, whose term is no higher.
+        """
+        self.owners[slot] = ReplicaOwner(device=device, term=term)
+        self._reset_conflict(slot)
+
     def is_plausible_term(self, slot: Slot, term: int) -> bool:
         """Return whether a claimed takeover counter (term) is plausible.
 

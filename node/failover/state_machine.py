@@ -14,7 +14,7 @@ from edge.names import Slot
 from edge.placement import Load
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
-from node.failover.claims import ClaimedReplicaState, OwnershipClaim
+from node.failover.claims import ClaimedReplicaState, OwnershipClaim, Side
 from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
@@ -236,10 +236,10 @@ class FailoverStateMachine:
             owner = self.ownership.owners[slot]
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
-            is_successor = is_higher and self._has_claim(inputs, slot, device)
-            is_lost = is_successor or self._is_reclaimed(inputs, slot, device, now)
-            if is_lost and slot not in leased:
-                self.ownership.update_owner(slot, device, max(term, owner.term + 1))
+            claim = self._claim_of(inputs, slot, device)
+            is_lost = (is_higher and claim) or self._is_reclaimed(inputs, slot, device, now)
+            if claim and is_lost and slot not in leased:
+                self.ownership.follow_lease(slot, device, max(term, inputs.hub_term(slot)))
                 text = f"{inputs.peer_name(device)} holds the lease"
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
@@ -556,6 +556,7 @@ class FailoverStateMachine:
                 running_for=local.running_for,
                 ended=local.ended,
                 is_offered=slot in inputs.offered,
+                side=inputs.sides.get(slot, Side.UNKNOWN),
             )
         return own_claims
 

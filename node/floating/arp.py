@@ -38,6 +38,10 @@ class ArpSocket:
         """Ask who has the address, without changing any machine's ARP cache."""
         self._broadcast(REQUEST, bytes(4))
 
+    def request(self, own_address: str) -> None:
+        """Ask who has the address. Unlike a probe, this does not look like a claim to it."""
+        self._broadcast(REQUEST, socket.inet_aton(own_address))
+
     def announce(self) -> None:
         """Send a gratuitous request and reply, because some clients accept only one of them."""
         self._broadcast(REQUEST, self._address)

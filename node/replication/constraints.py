@@ -10,6 +10,7 @@ from edge.names import Slot, workload_of
 from edge.placement.volumes import named_volumes
 from node.containers.replica import Replica
 from node.desired.decide import DataDecision
+from node.failover.claims import Side
 from node.failover.models import FailoverInput
 from node.replication import reporting, takeover, updates
 from node.replication.inputs import UnitInput
@@ -85,9 +86,11 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
     return waits
 
 
-def next_step_at(decided: Collection[DecidedUnit], now: float) -> float | None:
+def next_step_at(
+    decided: Collection[DecidedUnit], link_at: float | None, now: float
+) -> float | None:
     """Return when to decide again, if nothing happens meanwhile."""
-    times = []
+    times = [] if link_at is None else [link_at]
     for machine in (each.machine for each in decided):
         decision = machine.decision
         is_idle = machine.order is None
@@ -109,12 +112,15 @@ def limit_failover(
     released: set[Slot] = set()
     received: set[Slot] = set()
     holders: dict[Slot, tuple[str, ...]] = {}
+    sides: dict[Slot, Side] = {}
     for each in (each for each in decided if not each.inputs.is_detached):
         machine = each.machine
         inputs = each.inputs
         state = machine.state
         slots = [*map(Slot, inputs.unit.slots)]
         is_owner = inputs.owner == inputs.me
+        if isinstance(state, PrimaryRules):
+            sides |= dict.fromkeys(slots, state.side(inputs))
         if machine.has_received(inputs):
             received.update(slots)
         if machine.decision.hand_to:
@@ -136,5 +142,6 @@ def limit_failover(
         released=frozenset(released),
         received=frozenset(received),
         copy_holders=holders,
+        sides=sides,
     )
     return limited, frozenset(stuck)

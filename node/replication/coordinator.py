@@ -30,6 +30,7 @@ from node.replication import (
 )
 from node.replication.constraints import DecidedUnit
 from node.replication.inputs import RecordChange, RevisionInfo, UnitDecision, UnitInput
+from node.replication.link import LinkTracker
 from node.replication.machine import CANNOT_SAVE, UnitMachine
 from node.replication.models import Unit, VolumeSpec
 from node.replication.observation import SiteObservation
@@ -66,6 +67,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     loop: FailoverLoop
     driver: VolumeDriver
+    link: LinkTracker
     rng: Random
     has_hub: Callable[[], bool]
     report_every: float
@@ -114,6 +116,7 @@ class DataCoordinator(Struct, kw_only=True):
             rules=loop.failover,
             now=now,
             has_hub=self.has_hub(),
+            side=self.link.observe(failover.view, now),
             is_leaving=loop.is_leaving,
             stored=self.driver.stored_volumes(),
             announcements=tuple(notices.decode_gossip(failover.view.gossip)),
@@ -131,7 +134,7 @@ class DataCoordinator(Struct, kw_only=True):
         self.decision = constraints.limit_replicas(
             decided, loop.agent.assigned, loop.agent.replicas()
         )
-        self.wake_at = constraints.next_step_at(decided, loop.clock())
+        self.wake_at = constraints.next_step_at(decided, self.link.wake_at, loop.clock())
         self._request_report(now)
         failover = replace(failover, offered=failover.offered | self._units.offered)
         failover, self.stuck = constraints.limit_failover(decided, failover)

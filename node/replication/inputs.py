@@ -7,6 +7,7 @@ from msgspec import Struct
 from edge.conditions import Promotion
 from edge.model import Condition, Failover
 from edge.model.replication import MoveState, Replicate
+from node.failover.claims import Side
 from node.replication.models import Unit
 from node.replication.notices import DataHold, Notice, NoticeDetails
 from node.replication.orders import Order
@@ -147,13 +148,24 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     is_busy: bool = False
     """Whether an order is in progress."""
     is_isolated: bool = False
-    """Whether this device reaches less than half of its site."""
+    """Whether this device reaches less than half of its site, or is unplugged."""
+    side: Side = Side.MAJORITY
+    """How well the device is connected now."""
+    follows_clients: bool = False
+    """Whether the sides of a network split decide which of two originals stays."""
+    lacks_lease: bool = False
+    """Whether the replicas are ``strict``, and neither this device nor a neighbour may run them."""
     has_hub: bool = False
     new_epoch: int = 0
     """A random number, for an epoch that may begin in this step."""
 
     def name(self, device: str) -> str:
         return self.names.get(device, device)
+
+    @property
+    def has_link(self) -> bool:
+        """Return whether clients may be able to reach this device."""
+        return self.side is not Side.UNPLUGGED
 
     @property
     def stored_volumes(self) -> tuple[str, ...]:

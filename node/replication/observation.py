@@ -13,7 +13,9 @@ from edge.placement.takeover_order import rendezvous_hash
 from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
+from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
+from node.failover.claims import Side, read_claim
 from node.failover.models import FailoverInput
 from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT, FailoverStateMachine
 from node.reconcile.holds import DATA_STOP_HOLD
@@ -39,6 +41,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     rules: FailoverStateMachine
     now: float
     has_hub: bool
+    side: Side
     is_leaving: bool
     announcements: tuple[Announcement, ...]
     stored: Collection[StoredVolume] | None
@@ -97,7 +100,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             failure_timeout=max((each.failure_timeout for each in unseen), default=0.0),
             has_met_peers=self.has_met_peers,
             has_awaited_site=self.uptime >= MIN_UPTIME or self._has_met_all(),
-            is_isolated=takeover_order.network_partition_state(view) == "held",
+            is_isolated=takeover_order.network_partition_state(view) == "held"
+            or self.side is Side.UNPLUGGED,
+            side=self.side,
+            follows_clients=bool(anchor and spec.settings and _follows_clients(anchor)),
+            lacks_lease=bool(anchor and anchor.is_strict and not self._is_leased(anchor.slot)),
             has_hub=self.has_hub,
         )
 
@@ -106,6 +113,15 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         containers = self.agent.observed.containers
         mounted = {each.slot for each in containers if each.volumes and each.attempt is None}
         return {*mounted, *(each.slot for each in self.stored or ())}
+
+    def _is_leased(self, slot: Slot) -> bool:
+        """Return whether a ``strict`` replica's owner is reachable, and has its lease."""
+        owner = self.rules.ownership.owner_device_id(slot)
+        if owner == self.rules.me:
+            return slot in self.rules.leasing.held_leases(self.now)
+        view = self.failover.view
+        claim = read_claim(view, owner, slot) if owner in view.alive_devices else None
+        return claim is not None and claim.is_running_or_starting
 
     def _has_met_all(self) -> bool:
         view = self.failover.view
@@ -226,6 +242,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             has_healthy_revision=all(each and each.healthy for each in statuses),
             has_failed_revision=any(each and each.state in FAILING_STATES for each in statuses),
         )
+
+
+def _follows_clients(replica: MovableReplica) -> bool:
+    return not replica.is_strict and replica.workload.rejoin == "keep_longest"
 
 
 def _with_volumes(

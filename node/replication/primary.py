@@ -8,11 +8,12 @@
 - The target of a move sends the data back if replicas that were healthy do not become so there.
 """
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.rollout.health_timer import HealthTimer
-from node.replication import outdated, startup
+from node.failover.claims import Side
+from node.replication import outdated, sides, startup
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot, SyncMode
@@ -28,6 +29,7 @@ from node.replication.orders import (
 )
 from node.replication.records import History, MoveFailure, UnitRecord
 from node.replication.restore_points import NO_POINT
+from node.replication.sides import SideTracker
 from node.replication.standbys import StandbySchedule
 from node.replication.updates import UpdateGate, is_update_waiting
 from node.replication.waiting import CHECKING
@@ -78,11 +80,17 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _rival_since: float | None = None
     _needed_at: float = 0.0
     _created: dict[str, str] | None = None
+    _sides: SideTracker = field(default_factory=SideTracker)
+
+    def side(self, inputs: UnitInput) -> Side:
+        """Return the side of a network split by which this original competes with another."""
+        return self._sides.side if inputs.follows_clients else Side.UNKNOWN
 
     def step(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
+        self._sides.observe(inputs)
         self.has_begun |= record.lineage.epoch == self._epoch
         new = record
         if not self.has_begun and (inputs.settings or record.history.marker):
@@ -96,7 +104,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if new != record:
             return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
         return (
-            self._resolve_rivals(inputs, record)
+            self._stop_if_superseded(inputs, record)
+            or self._resolve_rivals(inputs, record)
             or self.start_condition
             or self._track_volumes(inputs, record)
             or self._update_marks(inputs, record, updates)
@@ -199,6 +208,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             return None
         self.schedule.expedite(inputs.now)
         return RecordChange(record.with_history(replace(record.history, marks=marks)))
+
+    def _stop_if_superseded(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
+        device = sides.superseding_device(inputs, self.side(inputs), record.lineage.generation)
+        if device and inputs.local.is_running:
+            return UnitDecision(stop=f"{inputs.name(device)} has newer data")
+        return None
 
     def _resolve_rivals(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
         rival = inputs.primary

@@ -25,6 +25,8 @@ from node.replication.engine import jobs
 from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
 from node.replication.lineage import Position
+from node.replication.link import LinkTracker
+from node.replication.link_probe import LinkProbe
 from node.replication.models import Snapshot, Unit
 from node.replication.orders import DiskCheck, Order, OrderResult, ReceiveOrder, SendOrder
 from node.replication.podman_volumes import LocalVolume, PodmanVolumes
@@ -69,6 +71,7 @@ class ReplicationService(OptionalService):
         self.coordinator = DataCoordinator(
             loop=loop,
             driver=self,
+            link=LinkTracker(LinkProbe(loop.wakeup.set), loop.store.disk),
             rng=SystemRandom(),
             has_hub=has_hub,
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,

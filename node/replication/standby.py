@@ -2,7 +2,9 @@
 
 A copy becomes the original in three ways: its source has released the data to this device, an
 operator promotes it, or the original has been lost for ``failover_after`` and no intact, reachable
-copy is newer. In the last case it must not be outdated, nor lack more than ``max_lag``.
+copy is newer. In the last case it must not be outdated, nor lack more than ``max_lag``, and
+``strict`` replicas must have their lease. Otherwise the original could return to be set aside in
+favour of a copy that never started.
 """
 
 from msgspec import Struct
@@ -295,6 +297,9 @@ def promotion(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> UnitReco
 def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> bool:
     is_wanted = inputs.local.is_assigned or inputs.waiting_device
     if not is_wanted or inputs.failover == "none" or record.has_moved or inputs.is_isolated:
+        return False
+    is_sender_back = record.peer in inputs.reachable - inputs.heard
+    if inputs.lacks_lease or (is_sender_back and inputs.notice_of(record.peer) is None):
         return False
     history = record.history
     if outdated.newer_device(inputs, history) or outdated.awaits_owner(inputs, history):

@@ -50,7 +50,7 @@ class OriginalTracker(Struct, kw_only=True):
 
     def takeover_at(self, inputs: UnitInput) -> float:
         """Return when a copy may take the place of the original."""
-        if self.lost_at is None or self.holder in inputs.absent_on_purpose:
+        if self.lost_at is None or self.holder in inputs.absent_on_purpose or not inputs.has_link:
             return float("inf")
         delay = (inputs.settings or Replicate()).failover_after
         delay = max(delay, SHUTDOWN_GRACE) if self.holder in inputs.shut_down else delay
@@ -122,6 +122,8 @@ def _wait_for_original(
     if original.lost_at is None:
         return UnitDecision(wait=f"waiting for its data from {holder}")
     lost = f"{holder} is lost"
+    if copy and inputs.lacks_lease:
+        return UnitDecision(wait=f"{lost}; waiting for the lease to start from a copy")
     if better := better_copy(inputs, copy):
         remedy = f"to start from the copy on {better}, without the writes since its last sync"
         return wait_for_promotion(lost, remedy, inputs.promotion(better))

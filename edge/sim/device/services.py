@@ -18,6 +18,7 @@ from node.failover.state_store import FailoverStore
 from node.floating.lan import Lan
 from node.floating.service import FloatingAddressService
 from node.replication.coordinator import DataCoordinator
+from node.replication.link import LinkState, LinkTracker
 from node.reporter import StatusReporter
 from node.services import DaemonParts, ServiceRegistry
 from node.upgrade import triggers
@@ -120,12 +121,19 @@ class SimServices(ServiceRegistry):
         loop.data = driver.coordinator = DataCoordinator(
             loop=loop,
             driver=driver,
+            link=LinkTracker(self._read_link, loop.store.disk),
             rng=driver.rng,
             has_hub=lambda: daemon.hub.is_connected,
             report_every=daemon.settings.uplink_profile.report_every,
         )
         loop.wakeup.set()
         return driver
+
+    def _read_link(self, *_: object, **__: object) -> LinkState:
+        interface = self._context.interface
+        return LinkState(
+            has_carrier=interface.has_carrier(), reaches_gateway=interface.can_reach_gateway()
+        )
 
     def _create_floating_address(self) -> FloatingAddressService:
         def create_lan(on_change: Callable[[], None]) -> Lan:

@@ -30,7 +30,7 @@ def test_service_claim_has_the_format_of_the_first_release() -> None:
 
 
 def test_ignores_extra_fields_from_a_newer_release() -> None:
-    body = msgspec.msgpack.encode([3, 2, 2, False, 0.0, 0, False, {"new": True}])
+    body = msgspec.msgpack.encode([3, 2, 2, False, 0.0, 0, False, 0, {"new": True}])
     assert claims.decode("d-a", "web/web.1", body) == CLAIM
 
 

@@ -225,7 +225,7 @@ def test_stale_owner_of_a_strict_slot_is_replaced_by_the_claimant() -> None:
     machine.step(inputs, TAKEOVER_RACE_WINDOW / 2)  # its claim may be on its way
     assert machine.ownership.owner_device_id(SLOT) == HOLDER
     machine.step(inputs, TAKEOVER_RACE_WINDOW)
-    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=OTHER, term=6)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=OTHER, term=2)
 
 
 def test_planned_owner_of_a_strict_slot_is_not_stale() -> None:

@@ -398,7 +398,7 @@ def denied(me: str, rival: str, gossiped: Mapping[str, OwnershipClaim]) -> Failo
 
 
 def test_higher_device_id_wins_a_strict_slot_taken_in_the_same_term() -> None:
-    for me, rival, holds in ((ME, OTHER, (OTHER, 3)), (OTHER, ME, (OTHER, 3))):
+    for me, rival, holds in ((ME, OTHER, (OTHER, 2)), (OTHER, ME, (OTHER, 3))):
         gossiped = {rival: claim(rival, 2, state="prepared")}
         owner = denied(me, rival, gossiped).ownership.owners[SLOT]
         assert (owner.device, owner.term) == holds

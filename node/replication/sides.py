@@ -1,0 +1,78 @@
+"""Which side of a network split an original ran on, and so how likely clients were to reach it.
+
+A link returns some seconds before the neighbours do, and fails before they are missed. So the side
+that counts is the one on which the replicas have spent the most time since the split began.
+"""
+
+from msgspec import Struct, field
+
+from node.failover.claims import Side
+from node.replication.inputs import UnitInput
+
+SETTLE_TIME = 10.0
+"""Seconds with a majority and without another original, after which a split is over."""
+SETTLED_WEIGHT = 1.0
+"""The seconds that the time before a split counts for; less than any takeover takes."""
+UNOBSERVED_WEIGHT = 5.0
+"""The seconds that count for replicas which ran while the daemon was stopped."""
+MAX_STEP_INTERVAL = 10.0
+"""After more seconds than this between two steps, the daemon was hung or suspended."""
+
+
+class SideTracker(Struct):
+    """Adds up the time that a unit's replicas have run on each kind of side."""
+
+    _seconds: dict[Side, float] = field(default_factory=dict)
+    _current: Side | None = None
+    _since: float = 0.0
+    _observed_at: float | None = None
+
+    @property
+    def side(self) -> Side:
+        return max(self._seconds, key=self._seconds.__getitem__, default=Side.NOT_SERVING)
+
+    def observe(self, inputs: UnitInput) -> None:
+        """Count the time since the last step."""
+        now = inputs.now
+        if self._observed_at is None:
+            if inputs.local.is_running:
+                self._add(min(inputs.side, Side.CARRIER), UNOBSERVED_WEIGHT)
+        elif self._current is not None:
+            elapsed = now - self._observed_at
+            if elapsed > MAX_STEP_INTERVAL:
+                self._current = min(self._current, Side.CARRIER)
+            self._add(self._current, elapsed)
+        self._observed_at = now
+        current = inputs.side if self._is_counting(inputs) else None
+        if current != self._current:
+            self._current = current
+            self._since = now
+        elif current is Side.MAJORITY and now >= self._since + SETTLE_TIME:
+            self._seconds = {current: SETTLED_WEIGHT}
+        if current is not None:
+            self._add(current, 0.0)
+
+    def _is_counting(self, inputs: UnitInput) -> bool:
+        """Return False once a rival is back, so that the result stays while the two settle it."""
+        local = inputs.local
+        has_served = local.is_healthy or bool(self._seconds)
+        return local.is_running and has_served and inputs.primary is None
+
+    def _add(self, side: Side, seconds: float) -> None:
+        self._seconds[side] = self._seconds.get(side, 0.0) + seconds
+
+
+def superseding_device(inputs: UnitInput, side: Side, generation: int) -> str:
+    """Return a neighbour for whose newer data a running original must stop, or "".
+
+    Failover decides only between replicas that both run. The device that took over may have failed
+    or rebooted since.
+    """
+    if side in {Side.UNKNOWN, Side.MAJORITY}:
+        return ""
+    newer = (e for e in inputs.peers if e.is_present and e.notice.generation > generation)
+    for peer in newer:
+        is_orphan = peer.notice.role == "copy" and inputs.primary is None
+        if is_orphan or (side is Side.UNPLUGGED and peer.notice.role == "primary"):
+            return peer.device
+    return ""
