@@ -136,6 +136,14 @@ sim-addresses SEEDS="300" *ARGS:
 sim-combined SEEDS="300" *ARGS:
     python -m tests.sim.campaign combined --seeds {{ SEEDS }} {{ ARGS }}
 
+# Simulate sites that nobody repairs, with 15 events for each seed: `./dev sim-unattended 200`
+sim-unattended SEEDS="60" *ARGS:
+    python -m tests.sim.campaign unattended --seeds {{ SEEDS }} {{ ARGS }}
+
+# The same with 50 events for each seed
+sim-unattended-long SEEDS="10" *ARGS:
+    python -m tests.sim.campaign unattended-long --seeds {{ SEEDS }} {{ ARGS }}
+
 # Simulate rollouts to 1,000 devices while the hub loses state: `./dev sim-rollouts 1000`
 sim-rollouts SEEDS="100" *ARGS:
     python -m tests.sim.campaign rollouts --seeds {{ SEEDS }} {{ ARGS }}

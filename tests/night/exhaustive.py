@@ -84,6 +84,12 @@ EXHAUSTIVE_PARTS = {
         ("sim-combined 800",),
         (*FAILOVER, "node/desired", "node/rollout", "hub/placement", "hub/rollouts", "edge/health"),
     ),
+    "sim-unattended": Part(
+        20,
+        "simulated sites that nobody repairs",
+        ("sim-unattended 200", "sim-unattended-long 10"),
+        (*FAILOVER, *REPLICATION, "node/floating", "edge/health", "hub/alerts"),
+    ),
     "sim-rollouts": Part(
         5, "simulated rollouts", ("sim-rollouts 300",), ("hub/rollouts", "edge/rollout")
     ),

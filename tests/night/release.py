@@ -24,6 +24,7 @@ RELEASE_PARTS = {
         "each simulation with new seeds, and the generated files",
         (
             "sim-combined 50",
+            "sim-unattended 12",
             "sim-strict 10",
             "sim-jobs 10",
             "sim-sites 10",

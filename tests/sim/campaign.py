@@ -5,6 +5,10 @@
 
 At least ``--seeds`` seeds run; with ``--seconds``, more run until that time has passed. Seeds start
 at ``--first``, which is random by default.
+
+With ``--results FILE``, each result is appended to that file, and the seeds that it already has are
+counted without running again. So a campaign can be stopped, or run in shards. Use a new file for
+each commit.
 """
 
 import argparse
@@ -18,11 +22,15 @@ from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import dataclass, field
 from itertools import count, product
+from pathlib import Path
+
+import msgspec
 
 from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
 from tests.sim import addresses, rollouts, upgrade_scenarios
 from tests.sim.combined import scenario as combined
+from tests.sim.unattended import scenario as unattended
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
 FAILURES_MAX = 5  # stop after this many
@@ -31,6 +39,7 @@ ROLLOUTS = "rollouts"
 UPGRADES = "upgrades"
 ADDRESSES = "addresses"
 COMBINED = "combined"
+UNATTENDED_EVENTS = {"unattended": unattended.EVENTS, "unattended-long": 50}
 GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collection costs 20 %
 
 
@@ -42,6 +51,7 @@ class SeedResult:
     problems: tuple[str, ...]
     features: frozenset[str] = frozenset()
     has_converged: bool = False
+    counts: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass
@@ -49,6 +59,8 @@ class Tally:
     """The results so far."""
 
     kind: str
+    results_file: Path | None = None
+    counts: Counter[str] = field(default_factory=Counter)
     played: int = 0
     converged: int = 0
     pairs: Counter[tuple[str, str]] = field(default_factory=Counter)
@@ -61,9 +73,23 @@ class Tally:
         """Seconds since it began."""
         return time.monotonic() - self.began_at
 
+    def load_results(self) -> dict[int, SeedResult]:
+        """Return the results of earlier runs, by seed."""
+        if not (self.results_file and self.results_file.exists()):
+            return {}
+        decoder = msgspec.json.Decoder(tuple[str, SeedResult])
+        stored = decoder.decode_lines(self.results_file.read_bytes())
+        return {result.seed: result for kind, result in stored if kind == self.kind}
+
+    def save_result(self, result: SeedResult) -> None:
+        if self.results_file:
+            with self.results_file.open("ab") as file:
+                file.write(msgspec.json.encode((self.kind, result)) + b"\n")
+
     def add(self, result: SeedResult) -> None:
         """Count a result; print a failure with the command that reproduces it."""
         self.played += 1
+        self.counts.update(result.counts)
         self.converged += result.has_converged
         self.pairs.update(product(result.features, result.features))
         if result.problems:
@@ -75,6 +101,8 @@ class Tally:
 
 def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
+    if events := UNATTENDED_EVENTS.get(kind):
+        return f"./dev python -m tests.sim.unattended {result.seed} --events {events}"
     if kind == UPGRADES:
         return f"./dev python -m tests.sim.upgrade_scenarios {result.seed}"
     if kind in {ROLLOUTS, ADDRESSES, COMBINED}:
@@ -105,28 +133,35 @@ def run_seed(work: tuple[str, int]) -> SeedResult:
     gc.set_threshold(GARBAGE_AFTER)
     kind, seed = work
     try:
-        if kind == ROLLOUTS:
-            return SeedResult(seed, rollouts.replay(seed).problems)
-        if kind == UPGRADES:
-            return SeedResult(seed, upgrade_scenarios.find_problems(seed))
-        if kind == ADDRESSES:
-            problems, _ = addresses.replay(seed)
-            return SeedResult(seed, problems)
-        if kind == COMBINED:
-            outcome = combined.play(seed)
-            return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)
-        result = sim.simulate_seed(seed, kind)
+        return _simulate(kind, seed)
     except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
         return SeedResult(seed, (f"the simulator failed: {error!r}",))
+
+
+def _simulate(kind: str, seed: int) -> SeedResult:
+    if events := UNATTENDED_EVENTS.get(kind):
+        played = unattended.play(seed, events)
+        return SeedResult(seed, played.problems, counts=dict(played.counts))
+    if kind == ROLLOUTS:
+        return SeedResult(seed, rollouts.replay(seed).problems)
+    if kind == UPGRADES:
+        return SeedResult(seed, upgrade_scenarios.find_problems(seed))
+    if kind == ADDRESSES:
+        problems, _ = addresses.replay(seed)
+        return SeedResult(seed, problems)
+    if kind == COMBINED:
+        outcome = combined.play(seed)
+        return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)
+    result = sim.simulate_seed(seed, kind)
     return SeedResult(seed, result.problems)
 
 
-def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
+def run(tally: Tally, first: int, seeds: int, seconds: float, jobs: int) -> None:
     """Run until both the seed count and the duration are reached.
 
     If a worker is killed, the whole run fails.
     """
-    tally, reported_at = Tally(kind), time.monotonic()
+    reported_at = time.monotonic()
     context = multiprocessing.get_context("fork")
     with ProcessPoolExecutor(jobs, mp_context=context) as pool:
         waiting: set[Future[SeedResult]] = set()
@@ -140,24 +175,28 @@ def run(kind: str, first: int, seeds: int, seconds: float, jobs: int) -> Tally:
                 emit(f"{tally.played} of {seeds} done, {per_seed:.2f} s each")
         while waiting:
             waiting = _count(tally, waiting)
-    return tally
 
 
 def _count(tally: Tally, waiting: set[Future[SeedResult]]) -> set[Future[SeedResult]]:
     """Wait for at least one result; return the pending futures."""
     done, others = wait(waiting, return_when=FIRST_COMPLETED)
     for each in done:
+        tally.save_result(each.result())
         tally.add(each.result())
     return others
 
 
 def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tuple[str, int]]:
     """Yield seeds in order until enough have run or too many have failed."""
+    stored = tally.load_results()
     for number in count():
         is_enough = number >= seeds and tally.lasted >= seconds
         if is_enough or len(tally.failed) >= FAILURES_MAX:
             return
-        yield tally.kind, first + number
+        if result := stored.get(first + number):
+            tally.add(result)
+        else:
+            yield tally.kind, first + number
 
 
 def main() -> int:
@@ -166,18 +205,29 @@ def main() -> int:
     parser.add_argument(
         "kinds",
         nargs="+",
-        choices=[*generators.GENERATORS, ROLLOUTS, UPGRADES, ADDRESSES, COMBINED],
+        choices=[
+            *generators.GENERATORS,
+            ROLLOUTS,
+            UPGRADES,
+            ADDRESSES,
+            COMBINED,
+            *UNATTENDED_EVENTS,
+        ],
     )
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)
+    parser.add_argument("--results", type=Path)
     parser.add_argument("-j", "--jobs", type=int, default=2)
     args = parser.parse_args()
     first = secrets.randbelow(FRESH) if args.first is None else args.first
     has_failed = False
     for kind in args.kinds:
         emit(f"{kind} simulations, starting at seed {first}")
-        tally = run(kind, first, args.seeds, args.seconds, args.jobs)
+        tally = Tally(kind, args.results)
+        run(tally, first, args.seeds, args.seconds, args.jobs)
+        if tally.counts:
+            emit(", ".join(f"{total} {name}" for name, total in sorted(tally.counts.items())))
         if tally.pairs:
             emit("\n".join(format_coverage(tally)))
         verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"

@@ -1,0 +1,114 @@
+"""The only commands that an unattended site gets: updates, and replacements of dead hardware."""
+
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+from msgspec import structs
+
+from edge import documents, joinfile
+from edge.errors import ConfigError
+from edge.sealing import SigningKey
+from edge.sim import promotions
+from edge.sim.device.oracle import SiteVolume
+from edge.sim.fleet import DeviceSpec
+from tests.sim.combined.edgectl import Process
+from tests.sim.unattended.shops import ADDRESS, DATABASE, DEPLOYMENT, SECRET, SITE, VOLUME
+from tests.sim.unattended.site import Site
+
+MANIFEST = Path("shop.toml")
+JOIN_FILE = Path("join.toml")
+PREDICTION = re.compile(r"a failover takes about (?:([\d.]+) min)? ?(?:([\d.]+) s)?")
+
+
+class Operator:
+    """Runs real `edgectl` commands, one at a time. ``wait`` lets so many seconds pass."""
+
+    def __init__(self, site: Site, wait: Callable[[float], None]) -> None:
+        self._site = site
+        self._wait = wait
+        self._versions = {"db": 1, "web": 1}
+
+    def open_shop(self) -> float:
+        """Deploy, and return the seconds that `plan` predicts for a failover."""
+        shop = self._site.shop
+        MANIFEST.write_text(shop.manifest(self._versions))
+        Path(SECRET).write_text("invented")
+        if not shop.is_directly_cabled:
+            self.require(f"site address {SITE} {ADDRESS}")
+        self.require(f"secret set {DEPLOYMENT}/{SECRET} --from-file {SECRET} --yes")
+        prediction = PREDICTION.search(self.require(f"plan {MANIFEST}"))
+        assert prediction
+        self.require(f"deploy {MANIFEST} --yes")
+        return 60 * float(prediction[1] or 0) + float(prediction[2] or 0)
+
+    def update(self, workload: str) -> None:
+        self._versions[workload] += 1
+        MANIFEST.write_text(self._site.shop.manifest(self._versions))
+        self.require(f"deploy {MANIFEST} --yes --timeout 3m")
+
+    def replace_device(self, name: str) -> None:
+        old = self._site.nodes[name].spec
+        self.require(f"node replace {name} --old-id {old.id} --yes --file {JOIN_FILE} --no-wait")
+        new = self.boot_blank_device(old)
+        self.require(f"node replace {name} --new-id {new.id} --powered-off --timeout 5m")
+
+    def boot_blank_device(self, old: DeviceSpec) -> DeviceSpec:
+        """Enrol new hardware with the join file, as `edge-node run --join` does."""
+        simulation = self._site.simulation
+        join = joinfile.parse(JOIN_FILE.read_text())
+        JOIN_FILE.unlink()
+        spec = replace(old, is_replacement=True, serial=f" {self._site.now:.0f}")
+        member = documents.Member(
+            fleet=join.fleet,
+            device=spec.id,
+            name=spec.name,
+            version=1,
+            voucher=joinfile.voucher(join).id,
+            keys=spec.keys,
+        )
+        enrolment = (join.voucher, documents.sign(member, SigningKey(join.seed), spec.signing_key))
+        refusal = simulation.hub.submit(*enrolment)
+        assert not refusal, refusal
+        simulation.swap_hardware(replace(spec, enrolment=enrolment))
+        return spec
+
+    def promote_as_advised(self) -> bool:
+        """Promote the intact copy that `ps` names, if any. Simulated devices take no calls."""
+        simulation = self._site.simulation
+        advice = promotions.printed_commands(simulation.hub).get(DATABASE)
+        if advice is None:
+            return False
+        name, request = advice
+        daemon = simulation.nodes[name].daemon
+        if daemon is None or request.allow_empty or request.allow_damaged:
+            return False
+        try:
+            coordinator = daemon.load_driver().coordinator
+            result = coordinator.promote(structs.replace(request, slots=(DATABASE,)))
+        except ConfigError as error:
+            simulation.log("refused", name, str(error))
+            return False
+        simulation.log("promote", name, result)
+        daemon.handle_desired_change()
+        volume = SiteVolume(SITE, DEPLOYMENT, VOLUME)
+        simulation.promoter.monitor.on_promotion(name, volume, allow_empty=False)
+        return True
+
+    def require(self, line: str) -> str:
+        """Run a command that must succeed, and return its output."""
+        simulation = self._site.simulation
+        simulation.log("command", "ctl", line)
+        process = Process(simulation, line, lambda _: None)
+        process.start()
+        try:
+            process.resume()
+            while process.exit_code is None:
+                self._wait(1.0)
+        finally:
+            process.kill()
+        if process.exit_code:
+            self._site.report("command-failed", f"`{line}` exited with {process.exit_code}")
+            self._wait(1.0)
+        return process.output

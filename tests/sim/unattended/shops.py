@@ -1,0 +1,63 @@
+"""The sites of the campaign, each with a replicated database behind a web server."""
+
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from edge.ctl.output import toml
+from edge.model.replication import Replicate
+
+SITE = "a"
+DEPLOYMENT = "shop"
+VOLUME = "data"
+SECRET = "password"
+DATABASE = f"{DEPLOYMENT}/db~{SITE}"
+WEB = f"{DEPLOYMENT}/web~{SITE}"
+ADDRESS = "10.0.0.250"
+DEFAULTS = Replicate()
+EXAMPLE = Replicate(every=10.0, failover_after=30.0)
+"""The settings of the example shop in the manual."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Shop:
+    devices: int
+    replicate: Replicate = DEFAULTS
+    is_strict: bool = False
+    is_directly_cabled: bool = False
+    """Such a pair has no floating address and no web server: clients try both databases."""
+
+    def manifest(self, versions: dict[str, int]) -> str:
+        """Return the manifest with these image tags, by workload."""
+        settings = structs.asdict(self.replicate).items()
+        changed = {key: f"{value:g}s" for key, value in settings if value != getattr(DEFAULTS, key)}
+        database = {
+            "image": f"registry.example/db:{versions['db']}",
+            "every": "site",
+            "volumes": [f"{VOLUME}:/data"],
+            "replicate": changed or True,
+            "serves": [5432],
+            "secrets": {SECRET: "$PASSWORD"},
+        }
+        if self.is_strict:
+            database |= {"failover": "strict", "lease": "30s"}
+        web = {
+            "image": f"registry.example/web:{versions['web']}",
+            "every": "site",
+            "needs": ["db"],
+            "ports": ["80:80"],
+            "publish": "site",
+        }
+        workloads = {"db": database} if self.is_directly_cabled else {"db": database, "web": web}
+        return toml.format_manifest({"name": DEPLOYMENT, "workload": workloads})
+
+
+SHOPS = {
+    "three-strict": Shop(devices=3, replicate=EXAMPLE, is_strict=True),
+    "three": Shop(devices=3, replicate=EXAMPLE),
+    "pair": Shop(devices=2),
+    "cabled-pair": Shop(devices=2, is_directly_cabled=True),
+    "strict-pair": Shop(devices=2, replicate=EXAMPLE, is_strict=True),
+}
+DRAWN_SHOPS = ("three-strict", "pair", "three", "pair", "three-strict", "cabled-pair")
+"""Seeds take these in turn, so every odd seed has two devices. A strict pair survives no fault."""
