@@ -76,11 +76,18 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     """The device's hardware and system details, as ``fact.`` labels."""
     suspects: tuple[Neighbour, ...] = ()
     """The neighbouring devices that the report lists in any state other than alive."""
+    suspected_since: tuple[float, ...] = ()
+    """For each of `suspects`: when the first report in a row that lists it arrived."""
 
     @property
     def schema(self) -> int:
         """Return the newest document schema version that the device supports."""
         return schemas.reported_schema(self.report.schemas)
+
+    @property
+    def suspicions(self) -> dict[str, float]:
+        """Return `suspected_since` by device ID."""
+        return {e.device: at for e, at in zip(self.suspects, self.suspected_since, strict=True)}
 
 
 class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
@@ -247,12 +254,15 @@ def to_received_report(
         labels = facts_labels(facts) if facts else {}
     report = legacy_status.translate_report(report)
     neighbours = tuple(map(_intern, report.neighbours))
+    suspects = tuple(each for each in neighbours if each.state != "alive")
+    earlier = previous.suspicions if previous else {}
     return ReceivedReport(
         report=msgspec.structs.replace(report, neighbours=neighbours),
         received_at=at,
         facts=facts,
         labels=labels,
-        suspects=tuple(each for each in neighbours if each.state != "alive"),
+        suspects=suspects,
+        suspected_since=tuple(earlier.get(each.device, at) for each in suspects),
     )
 
 

@@ -9,6 +9,7 @@
   it. The largest part of a split site counts as the site; in a tie, none does.
 - The broker needs longer than the neighbours to notice a dead device. So a device that
   most neighbours report dead, and that has sent nothing since, counts as not connected.
+  Neighbours that have long been missing themselves do not count towards that majority.
 
 A heartbeat is signed by its device and has a sequence number but no time. A higher
 number in a live report proves that the device was alive since the previous number; the
@@ -109,6 +110,8 @@ class PeerObservation(Struct, frozen=True, kw_only=True):
     """The ID of the device that made the observation."""
     at: float
     """When the hub received the report."""
+    since: float
+    """Since when the observer has reported the neighbour in a state other than alive."""
 
 
 class _Site(Struct, kw_only=True):
@@ -153,6 +156,7 @@ def _collect_observations(site: _Site) -> None:
         latest = status.latest
         if not status.is_reporting or latest is None:
             continue
+        suspicions = latest.suspicions
         for neighbour in latest.suspects if all_online else latest.report.neighbours:
             subject = site.devices.get(neighbour.device)
             if subject is None or (neighbour.state == "alive" and subject.is_reporting):
@@ -162,6 +166,7 @@ def _collect_observations(site: _Site) -> None:
                 neighbour=neighbour,
                 device=status.device,
                 at=latest.received_at,
+                since=suspicions.get(neighbour.device, latest.received_at),
             )
             site.observations.setdefault(neighbour.device, []).append(observation)
 
@@ -175,10 +180,19 @@ def _exclude_dead(site: _Site, now: float) -> None:
     if not site.observations:  # the common case
         site.connected = connected
         return
+    absences = {
+        device: _uncontested_absence(status, site.observations.get(device, ()), now)
+        for device, status in connected.items()
+    }
+    witnesses = {
+        device
+        for device, status in connected.items()
+        if not any(_is_lasting(status, each, now) for each in absences[device])
+    }
     site.connected = {
         device: status
         for device, status in connected.items()
-        if not _is_reported_dead(status, site.observations.get(device, ()), len(connected) - 1, now)
+        if 2 * len(absences[device]) <= len(witnesses - {device})
     }
     for device, reports in site.observations.items():
         site.observations[device] = [each for each in reports if each.device in site.connected]
@@ -193,20 +207,25 @@ def _reports_of_absence(
         return dead
     late = (each for each in reports if each.at > status.last_seen)
     absent = dead + [each for each in late if each.neighbour.state == "unknown"]
-    return absent if len(absent) > 1 else dead
+    return absent if len(absent) > 1 or any(_is_lasting(status, e, now) for e in absent) else dead
 
 
-def _is_reported_dead(
-    status: DeviceStatus, reports: Sequence[PeerObservation], others: int, now: float
-) -> bool:
-    """Return whether most other devices report a device dead, and it has sent nothing since."""
+def _is_lasting(status: DeviceStatus, report: PeerObservation, now: float) -> bool:
+    """Return whether a live device would have met the observer by now, or reported its loss."""
+    return now > max(report.since, status.last_seen) + UNSEEN_AFTER
+
+
+def _uncontested_absence(
+    status: DeviceStatus, reports: Sequence[PeerObservation], now: float
+) -> list[PeerObservation]:
+    """Return the reports that a device is dead or unseen, if it has sent nothing since."""
     dead = _reports_of_absence(status, reports, now)
     suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}
     is_silent = all(each.at > status.last_seen for each in dead)
     # A partitioned device loses all these observers. One of them may just have failed earlier.
     is_partitioned = all(each.device in lost for each in dead)
-    return 2 * len(dead) > others and is_silent and not is_partitioned
+    return dead if is_silent and not is_partitioned else []
 
 
 def _disconnected_state(reports: list[PeerObservation], *, is_proven: bool) -> Connectivity:

@@ -270,3 +270,27 @@ def test_silent_device_that_no_neighbour_has_seen_since_a_power_cut(silence, sta
     everyone = {name: {"n1": "unknown"} for name in ("n2", "n3", "n4")}
     result = connectivity(everyone, reported_at={"n1": NOW - silence})
     assert states(result) == [state, "heard", "heard", "heard"]
+
+
+@pytest.mark.parametrize("silent", [(), ("n3", "n4")], ids=["last of four", "pair"])
+@pytest.mark.parametrize(("seen_as", "state"), [("unknown", "offline"), ("dead", "dead")])
+def test_one_neighbour_shows_a_failure_before_a_long_keepalive_ends(silent, seen_as, state) -> None:
+    off = ("n2", "n3", "n4")
+    times = {"n1": NOW - 40, **dict.fromkeys(off, NOW - 900)}
+    result = connectivity({"n1": dict.fromkeys(off, seen_as)}, silent=silent, reported_at=times)
+    assert states(result) == ["heard", state, state, state]
+
+
+@pytest.mark.parametrize(("missed", "age"), [(("n2", "n3", "n4"), 5), (("n2",), 40)])
+def test_a_starting_or_outvoted_neighbour_shows_no_failure(missed, age) -> None:
+    times = {**dict.fromkeys(BY_NAME, NOW - 900), "n1": NOW - age}
+    result = connectivity({"n1": dict.fromkeys(missed, "unknown")}, reported_at=times)
+    assert set(states(result)) == {"heard"}
+
+
+def test_further_reports_do_not_restart_a_suspicion() -> None:
+    latest = None
+    for at, state in enumerate(("dead", "alive", "unknown", "unknown")):
+        report = builders.report(N1, neighbours=_neighbours(N1, {"n2": state}))
+        latest = devices.to_received_report(report, at, None, latest)
+    assert latest.suspicions == {N2.id: 2}
