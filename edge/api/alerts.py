@@ -51,6 +51,7 @@ AlertKind = Literal[
     "metric-missing",
     "metrics-dropped",
     "metrics-delayed",
+    "redundancy-lost",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(

@@ -51,6 +51,7 @@ _CHECKS = (
     sites.check_sizes,
     sites.check_failure_timeouts,
     sites.check_voters,
+    sites.check_redundancy,
     secrets.check_delivery,
     secrets.check_rotations,
     rollouts.check_progress,

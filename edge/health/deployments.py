@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.health import jobs, replicas
+from edge.health import jobs, recovery, replicas
 from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
 from edge.placement.volumes import named_volumes
@@ -87,10 +87,11 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
         cause += f": {reason}"
     site = first.site if all(row.site == first.site for row in wanted) else ""
     is_new = all(is_starting_first(row, rows.now) for row in wanted)
+    may_run = any(rows.may_be_running(e) and not recovery.is_original_lost(rows, e) for e in wanted)
     yield Problem(
         Kind.WORKLOAD_STARTING if is_new else Kind.WORKLOAD_DOWN,
         Subject(name + at_site, site=site, deployment=first.deployment, workload=first.workload),
-        "uncertain" if any(map(rows.may_be_running, wanted)) else "error",
+        "uncertain" if may_run else "error",
         f"{name} has no healthy replica{at_site}: {cause}",
         _outage_advice(rows, first),
         replicas=wanted,

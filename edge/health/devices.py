@@ -9,7 +9,7 @@ from edge.health.problems import HUB, Kind, Problem, Severity, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL
 from edge.text_utils import join_truncated
-from edge.units import DAY
+from edge.units import DAY, MINUTE
 from edge.upgrades.releases import REBOOTING_FEATURE
 
 ADVICE_BY_STATE = {
@@ -24,6 +24,9 @@ ADVICE_BY_STATE = {
     "cordoned": "edgectl node uncordon {name}, when the device should accept new replicas",
 }
 DEFAULT_ADVICE = "edgectl describe node {name}"
+REPLACE_ADVICE = (
+    "check the device's power and network; if it has failed, run edgectl node replace {name}"
+)
 KIND_BY_FAULT = {
     legacy_status.RUNTIME_PROBLEM: Kind.RUNTIME_FAILED,
     "metrics-dropped": Kind.METRICS_DROPPED,
@@ -32,6 +35,8 @@ INTENDED_STATES = frozenset({"cordoned", "drained"})
 DOWN_STATES = frozenset({"dead", "offline"})
 RECONNECTS_MAX = 6
 """Reconnects in an hour that count as flapping. A person may reboot a device a few times."""
+STABLE_AFTER = 5 * MINUTE
+"""Seconds without a reconnect after which past flapping needs no attention."""
 CLOCK_SKEW_MAX = 60.0
 """Seconds by which a device's clock may be wrong before a warning.
 
@@ -93,7 +98,7 @@ def _lost_device(row: NodeRow, lost: Sequence[ReplicaRow], *, is_expected: bool)
         device_subject(row),
         "warning",
         f"{row.name} is {state}, and no other device runs {slots}",
-        f"edgectl describe node {row.name}, and check the device's power and network",
+        f"edgectl describe node {row.name}, and {REPLACE_ADVICE.format(name=row.name)}",
         code=row.state,
         replicas=tuple(lost),
         can_start_alert=has_ever_reported and not is_expected,
@@ -129,10 +134,12 @@ def check_reconnects(rows: FleetRows) -> Iterator[Problem]:
     for name, count in rows.reconnects.items():
         row = rows.devices.get(name)
         if count and row and row.approved:
+            is_stable = rows.now - rows.reconnected_at.get(name, rows.now) >= STABLE_AFTER
+            kind = Kind.DEVICE_FLAPPED if is_stable else Kind.DEVICE_FLAPPING
             severity: Severity = "warning" if count >= RECONNECTS_MAX else "uncertain"
             summary = f"{name} reconnected to the hub {count} times in an hour"
             advice = "check its uplink and power supply"
-            yield Problem(Kind.DEVICE_FLAPPING, device_subject(row), severity, summary, advice)
+            yield Problem(kind, device_subject(row), severity, summary, advice)
 
 
 def check_clocks(rows: FleetRows) -> Iterator[Problem]:

@@ -61,6 +61,8 @@ class Kind(Enum):
     DEVICE_DEGRADED = _Names("devices", "device-degraded")
     DEVICE_LIMITED = _Names("devices")
     DEVICE_FLAPPING = _Names("devices", "flapping")
+    DEVICE_FLAPPED = _Names("devices", "flapping")
+    """It has been stable for a while since."""
     CLOCK_WRONG = _Names("devices", "clock-wrong")
     DISK_FULL = _Names("devices", "disk-filling")
     DISK_LOW = _Names("devices", "disk-filling")
@@ -72,6 +74,7 @@ class Kind(Enum):
     ADDRESS_DOWN = _Names("address", "address-down")
     ADDRESS_STANDBY_MISSING = _Names("address")
     DNS_NOT_SERVED = _Names("dns")
+    REDUNDANCY_LOST = _Names("sites", "redundancy-lost")
     NO_VOTERS = _Names("voters")
     QUORUM_LOST = _Names("voters")
     VOTER_GONE = _Names("voters", "voter-lost")
@@ -134,6 +137,9 @@ class Kind(Enum):
     VOLUME_TAIL = _Names("volumes", "data-left-behind")
     """It has only the writes that a failover may lose. It notifies once for each ``code``, and is
     ``uncertain`` from when its alert may end."""
+    VOLUME_REPLACED = _Names("volumes", "data-left-behind")
+    """It notifies as a tail does."""
+    VOLUME_STALE = _Names("volumes", "data-left-behind")
     VOLUME_DETACHED = _Names("volumes")
     REPLICATION_LAG = _Names("replication", "replication-lag")
     NO_COPY = _Names("replication", "replication-lag")

@@ -129,6 +129,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     next_to_reboot: Collection[str] = ()
     reconnects: Mapping[str, int] = {}
     """Device name → its reconnects to the broker in the last hour."""
+    reconnected_at: Mapping[str, float] = {}
+    """Device name → the time of the last of those reconnects."""
     restarts: Mapping[str, int] = {}
     """`edge.health.replicas.restart_key` → container restarts in the last hour."""
     just_restarted: Collection[str] = ()
@@ -182,6 +184,19 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
                 spec = deployment.workloads_by_name.get(name)
                 workloads.append(WorkloadRows(deployment, spec, replicas))
         return workloads
+
+    @cached_property
+    def replicas_at_site(self) -> Mapping[tuple[str, str], Sequence[ReplicaRow]]:
+        """Return the replicas of `workloads`, by ``deployment/workload`` and site."""
+        groups: dict[tuple[str, str], list[ReplicaRow]] = {}
+        for row in (each for workload in self.workloads for each in workload.replicas):
+            groups.setdefault((row.full_workload_name, row.site), []).append(row)
+        return groups
+
+    def connected_devices(self, site: str) -> list[NodeRow]:
+        """Leave out the devices whose failure the broker has yet to notice."""
+        devices = self.devices_by_site.get(site, ())
+        return [e for e in devices if e.reporting and e.state not in {"dead", "offline"}]
 
     def may_be_running(self, row: ReplicaRow) -> bool:
         """Return whether a replica's device is unreachable, but not known to be down."""

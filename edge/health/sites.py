@@ -1,4 +1,4 @@
-"""Sites that are unreachable, too large for failover, or without a quorum."""
+"""Sites that are unreachable, too large for failover, or without a quorum or redundancy."""
 
 from collections.abc import Iterator, Sequence
 
@@ -6,8 +6,11 @@ from edge.api.nodes import NodeRow
 from edge.documents import SiteNetwork, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health.addresses import unavailable_state
-from edge.health.problems import Kind, Problem, site_subject
+from edge.health.devices import DOWN_STATES, REPLACE_ADVICE
+from edge.health.problems import Kind, Problem, device_subject, site_subject
 from edge.health.rows import FleetRows
+from edge.names import deployment_of
+from edge.placement import replicated
 from edge.quorum import quorum_size
 from edge.text_utils import join_truncated
 
@@ -58,8 +61,7 @@ def check_failure_timeouts(rows: FleetRows) -> Iterator[Problem]:
 def check_voters(rows: FleetRows) -> Iterator[Problem]:
     """Check the quorum of each site that has one, or needs one for ``strict`` replicas."""
     voters = rows.ledger.voters
-    strict = (each for each in rows.workloads if each.spec and each.spec.failover == "strict")
-    strict_sites = {row.site for workload in strict for row in workload.replicas if row.site}
+    strict_sites = _strict_sites(rows)
     for site in sorted({*strict_sites, *voters}):
         if f"voters/{site}" in rows.unverified_documents:  # unverifiable, not absent
             continue
@@ -71,6 +73,11 @@ def check_voters(rows: FleetRows) -> Iterator[Problem]:
             )
             advice = f"edgectl site voters {site} --set N1,N2,N3"
             yield Problem(Kind.NO_VOTERS, site_subject(site), "error", summary, advice)
+
+
+def _strict_sites(rows: FleetRows) -> set[str]:
+    strict = (each for each in rows.workloads if each.spec and each.spec.failover == "strict")
+    return {row.site for workload in strict for row in workload.replicas if row.site}
 
 
 def _check_quorum(
@@ -88,6 +95,10 @@ def _check_quorum(
             if is_used:
                 summary += ", and counts as failed in the quorum for strict failover"
                 advice += ", and --add another device"
+                if voter in ledger.members and ledger.is_revoked(voter):
+                    advice = (
+                        f"edgectl node replace {ledger.members[voter].member.name}, or {advice}"
+                    )
                 yield Problem(Kind.VOTER_GONE, subject, "warning", summary, advice)
             else:
                 yield Problem(Kind.UNUSED_VOTER_GONE, subject, "notice", summary, advice)
@@ -100,3 +111,46 @@ def _check_quorum(
         names = join_truncated(sorted(absent))
         summary = f"site {site}: {names} unreachable; quorum needs {majority}"
         yield Problem(Kind.QUORUM_LOST, subject, "notice", summary, command)
+
+
+def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the voters and the holders of replicated data that are down.
+
+    The device's own problem already needs attention, so these only add the consequence.
+    """
+    down = [
+        row
+        for row in rows.devices.values()
+        if row.state in DOWN_STATES or (row.state == "leaving" and not row.reporting)
+    ]
+    if not down:
+        return
+    strict_sites = _strict_sites(rows)
+    stuck = {each.name for each in rows.upgrade.devices if each.is_stuck}
+    for row in down:
+        losses = []
+        voters = rows.ledger.voters.get(row.site)
+        if row.site in strict_sites and voters and row.id in voters.voters:
+            losses.append("a voter")
+        if names := _replicated_deployments(rows, row):
+            losses.append(f"a device for the replicated data of {join_truncated(names)}")
+        if losses:
+            yield Problem(
+                Kind.REDUNDANCY_LOST,
+                device_subject(row),
+                # A site without power or uplink needs no replacement.
+                "notice" if rows.connected_devices(row.site) else "uncertain",
+                f"{row.name} is down, so site {row.site} has lost {' and '.join(losses)}",
+                REPLACE_ADVICE.format(name=row.name),
+                can_start_alert=row.name not in rows.upgrading or row.name in stuck,
+            )
+
+
+def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:
+    """Return the deployments whose replicated data a device had, or was receiving."""
+    names = set()
+    for slot in (slot for status in device.data or () for slot in status.slots):
+        deployment = rows.effective.get(deployment_of(slot))
+        if deployment and replicated.replicated_volumes(deployment, slot):
+            names.add(deployment.name)
+    return sorted(names)

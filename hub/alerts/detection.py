@@ -6,9 +6,10 @@ from collections.abc import Iterable, Mapping
 from msgspec import structs
 
 from edge.api.alerts import AlertKind
-from edge.health import FleetRows, Kind, Problem, deployments
+from edge.health import FleetRows, Kind, Problem, deployments, recovery
 from edge.text_utils import join_truncated
 from edge.units import DAY, HOUR, MINUTE
+from edge.upgrades.releases import REBOOTING_FEATURE
 from hub.alerts.models import DetectedProblem
 
 DELAYS: Mapping[Kind, float] = {
@@ -23,6 +24,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
     Kind.ADDRESS_CONFLICT: 30.0,  # two devices hold it briefly in a handover
     Kind.ADDRESS_DOWN: 30.0,
+    Kind.REDUNDANCY_LOST: 5 * MINUTE,  # a reboot takes less
     Kind.VOTER_GONE: MINUTE,  # the operator may be replacing it
     Kind.SECRET_MISSING: MINUTE,
     Kind.SECRET_UNDELIVERED: MINUTE,
@@ -33,18 +35,23 @@ DELAYS: Mapping[Kind, float] = {
     Kind.AWAITING_PROMOTION: DAY,  # the operator may be asleep
     Kind.UPGRADE_BLOCKED: 5 * MINUTE,  # the next try may succeed
     Kind.UPGRADE_WAITING: HOUR,  # beyond the limit of any busy probe
-    Kind.WORKLOAD_DOWN: 30.0,  # a restart or a failover takes less
+    Kind.WORKLOAD_DOWN: 30.0,  # a restart takes less; a failover also has a grace period
     Kind.WORKLOAD_STARTING: 10 * MINUTE,  # it has no users yet
     Kind.NO_MATCHING_DEVICE: 30.0,
     Kind.JOB_MISSED: 30.0,
     Kind.REPLICA_UNHEALTHY: 30.0,
     Kind.REPLICA_UNSCHEDULABLE: 5 * MINUTE,  # the operator may fix it first
     Kind.REPLICATION_LAG: 2 * MINUTE,  # to choose a standby after a deploy, a failover or a move
+    Kind.VOLUME_STALE: MINUTE,
     Kind.NO_COPY: 2 * MINUTE,
     Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume
 }
 """Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""
-ADVISORY_KINDS = frozenset({Kind.VOLUME_TAIL})
+NOTIFY_ONCE_KINDS = frozenset({Kind.VOLUME_TAIL, Kind.VOLUME_REPLACED})
+ADVISORY_KINDS = NOTIFY_ONCE_KINDS | {Kind.REDUNDANCY_LOST, Kind.DEVICE_FLAPPED}
+OUTAGE_KINDS = frozenset(
+    {Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING, Kind.DEVICE_DEAD, Kind.DEVICE_OFFLINE}
+)
 
 
 def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem]:
@@ -76,15 +83,27 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
             is_site_offline=first.code == "site-offline",
             is_advisory=all(each.kind in ADVISORY_KINDS for each in group),
         )
-        if all(each.kind is Kind.VOLUME_TAIL for each in group):
+        if all(each.kind in NOTIFY_ONCE_KINDS for each in group):
             entry = structs.replace(
                 entry,
                 occurrence=f"{subject} {first.code}",
                 is_over=first.severity == "uncertain",
                 only_sustains=first.sites <= silenced,
             )
-        detected.append(entry)
+        detected.append(_with_grace(entry, first, rows) if first.kind in OUTAGE_KINDS else entry)
     return detected
+
+
+def _with_grace(entry: DetectedProblem, problem: Problem, rows: FleetRows) -> DetectedProblem:
+    """A workload is back with its first replica, but a device's loss lasts until the last."""
+    if problem.severity == "uncertain":  # the site may come back from a power cut
+        return structs.replace(entry, grace=recovery.TAKEOVER_TIME, starts_grace=True)
+    times = [recovery.recovery_time(rows, row) for row in problem.replicas]
+    return structs.replace(
+        entry,
+        grace=min(times) if entry.kind == "device-gone" else max(times),
+        starts_grace=any(recovery.is_interrupted(rows, row) for row in problem.replicas),
+    )
 
 
 def _delay(problem: Problem, rows: FleetRows) -> float:
@@ -92,5 +111,8 @@ def _delay(problem: Problem, rows: FleetRows) -> float:
     if problem.kind is Kind.UPGRADE_WAITING:
         workloads = (w for each in rows.ledger.deployments.values() for w in each.workloads)
         return delay + max((each.busy.at_most for each in workloads if each.busy), default=0.0)
+    if problem.kind is Kind.REDUNDANCY_LOST:
+        is_rebooting = REBOOTING_FEATURE in rows.devices[problem.subject.node].features
+        return DELAYS[Kind.DEVICE_REBOOTING] if is_rebooting else delay
     is_new = all(deployments.is_starting_first(row, rows.now) for row in problem.replicas)
     return DELAYS[Kind.WORKLOAD_STARTING] if problem.kind is Kind.JOB_MISSED and is_new else delay

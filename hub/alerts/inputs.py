@@ -46,6 +46,10 @@ class HourlyCounters(Struct, frozen=True, kw_only=True):
         """Return how much each device's or replica's counter increased in the last hour."""
         return {key: sum(count for _, count in each) for key, each in self.increases.items()}
 
+    @property
+    def last_increases(self) -> dict[str, float]:
+        return {key: each[-1][0] for key, each in self.increases.items()}
+
     def increased_at(self, now: float) -> frozenset[str]:
         """Return the devices or replicas whose counter increased in the update at ``now``."""
         return frozenset(key for key, each in self.increases.items() if each[-1][0] == now)

@@ -9,7 +9,8 @@
 - An excursion joins an alert only before its notification, so that none waits for an update.
 - An excursion that resumes gets an update only if the latest notification described it as over.
 - An occurrence notifies exactly once, even if it was over before the hub learned of it.
-- Advisory problems share no alert with others, so that an alert's severity never changes.
+- An advisory problem shares no alert with a critical one, so an alert's severity never changes.
+- An outage starts no alert within its grace period, in which the site should recover by itself.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
@@ -19,7 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field, structs
 
-from edge.api.alerts import AlertKind
+from edge.api.alerts import CRITICAL_KINDS, AlertKind
 from edge.text_utils import join_truncated
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 
@@ -53,6 +54,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "address-conflict": ("sites have a conflict over their floating address", "edgectl doctor"),
     "address-down": ("sites have no device that holds their floating address", "edgectl doctor"),
     "voter-lost": ("sites have a voter that can no longer vote", "edgectl doctor"),
+    "redundancy-lost": ("voters or standbys are down", "edgectl doctor"),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
     "data-left-behind": (
         "replicas or volumes have data that was left behind or has diverged",
@@ -101,12 +103,21 @@ class AlertState(Struct, frozen=True, kw_only=True):
     """When each problem that has not yet raised an alert was first detected."""
     absent_since: Mapping[ProblemKey, float] = field(default_factory=dict)
     """When each problem of an open alert stopped being detected."""
+    grace_since: Mapping[ProblemKey, float] = field(default_factory=dict)
 
 
 def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: float) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
     current = {(e.kind, e.subject): e for e in _without_repeats(problems, state.alerts)}
+    grace_since = {
+        key: now if each.only_sustains else state.grace_since.get(key, now)
+        for key, each in current.items()
+        if each.grace and (each.starts_grace or key in state.grace_since)
+    }
+    recovering = {key for key, since in grace_since.items() if now - since < current[key].grace}
     superseded = set(_superseded_keys(state.alerts, current))
+    # An earlier outage that ended before its notification must not cut a grace period short.
+    superseded |= recovering & state.absent_since.keys() & _unnotified_keys(state.alerts)
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects} - superseded
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
     resolved = superseded | {
@@ -119,7 +130,8 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
         for key, each in current.items()
         if key not in alerting and not each.only_sustains
     }
-    due = [current[key] for key in sorted(pending) if now - pending[key] >= current[key].delay]
+    unexpected = sorted(pending.keys() - recovering)
+    due = [current[key] for key in unexpected if now - pending[key] >= current[key].delay]
     alerts = [_update(each, current, resolved, now) for each in state.alerts.open]
     alerts = _start_or_extend(alerts, due, now)
     ended = [each for each in alerts if each.ended_at and each.is_told]
@@ -133,7 +145,16 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
         alerts=updated,
         pending_since={key: since for key, since in pending.items() if key not in joined},
         absent_since={key: since for key, since in absent.items() if key not in resolved},
+        grace_since=grace_since,
     )
+
+
+def _unnotified_keys(alerts: AlertList) -> set[ProblemKey]:
+    return {
+        (alert.kind, subject)
+        for alert in alerts.open
+        for subject in (alert.unannounced if alert.is_told else alert.subjects)
+    }
 
 
 def _without_repeats(
@@ -152,7 +173,7 @@ def _superseded_keys(
     alerts: AlertList, current: Mapping[ProblemKey, DetectedProblem]
 ) -> Iterator[ProblemKey]:
     """Yield the subjects that need a new alert, for another severity or a new occurrence."""
-    for alert in alerts.open:
+    for alert in (each for each in alerts.open if each.kind in CRITICAL_KINDS):
         for subject in alert.subjects:
             problem = current.get((alert.kind, subject))
             if problem is None or problem.only_sustains:
@@ -193,6 +214,8 @@ def _update(
         updated = _mark_notified(updated, active, now)
     if active and not any(each.text for each in active):  # their rules cannot run yet
         return structs.replace(updated, is_resolving=alert.is_resolving)
+    if active and alert.kind not in CRITICAL_KINDS:
+        updated = structs.replace(updated, is_advisory=all(e.is_advisory for e in active if e.text))
     sites = [each.site for each in active if each.site]
     if alert.kind in SENSOR_KINDS and len(sites) == len(subjects):  # every subject's site is known
         updated = structs.replace(updated, sites=tuple(sorted(set(sites))))

@@ -189,6 +189,7 @@ class AlertEvaluator(Struct, kw_only=True):
         return structs.replace(
             health_rows.collect_rows(writer.state, now, snapshot),
             reconnects=self.reconnects.counts,
+            reconnected_at=self.reconnects.last_increases,
             restarts=self.restarts.counts,
             just_restarted=self.restarts.increased_at(now),
             hub_storage=read_storage_status(writer.identity.folder, writer.database.write_error),

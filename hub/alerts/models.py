@@ -20,6 +20,10 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     site: str = ""
     delay: float = 0.0
     """Seconds that the problem must persist before it starts an alert."""
+    grace: float = 0.0
+    """Seconds in which a site should recover by itself. They run at the same time as ``delay``."""
+    starts_grace: bool = False
+    """Whether a failover or a boot is evident. The grace period counts from the first evidence."""
     only_sustains: bool = False
     """If true, this problem keeps an existing alert open but does not start a new one.
 

@@ -210,3 +210,19 @@ async def test_summary_follows_the_documents_right_after_a_restart(tmp_path, has
         await offline_hub.post(writer, signed(renewed))
         await evaluate_for(evaluator, clock, EVALUATION_INTERVAL)
         assert [each.is_resolving for each in evaluator.published.open] == [True]
+
+
+async def test_lost_redundancy_is_not_in_the_list_that_fails_an_older_status(tmp_path) -> None:
+    clock = Clock()
+    voter = Device("n2")
+    strict = builders.deployment(workloads=(builders.workload(failover="strict"),))
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, voter)
+        offline_hub.report(writer, N1)
+        await offline_hub.post(writer, signed(builders.voters(N1, voter)))
+        await offline_hub.post(writer, signed(strict))
+        await evaluate_for(AlertEvaluator(writer=writer), clock, 500)
+        (row,) = writer.alerts.advisories
+        assert (row.kind, row.subjects) == ("redundancy-lost", ("n2",))
+        assert row not in writer.alerts.alerts

@@ -1,0 +1,134 @@
+"""Predicts how long a replica stays down if its site recovers from a failure by itself.
+
+The prediction only postpones alerts, so a recovery that does not happen still raises them.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from edge import conditions, replicated_data
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.health.rows import FleetRows
+from edge.model.replication import DataStatus
+from edge.placement import colocation, replicated
+from edge.quorum import quorum_size
+from edge.runs import dependencies
+from edge.units import MINUTE
+
+LEASE_WAIT = 62.0
+"""Seconds for which voters may withhold a lease after a boot, or after its holder's restart."""
+WAIT_MAX = 5 * MINUTE
+"""The time that a site gets to boot. An operator should know of any longer wait."""
+TAKEOVER_TIME = 30.0
+START_TIME = MINUTE
+"""Seconds for a database's crash recovery, and for its dependants to start after it."""
+FAILOVER_HOLDS = ("failover", "data")
+GONE_STATES = frozenset({"dead", "leaving"})
+
+
+def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a replica or a dependency has lost its device, its lease or its data."""
+    related = (row, *(each for group in _dependencies(rows, row) for each in group))
+    return any(
+        each.state == "unknown"
+        or any(conditions.find(each, conditions.HOLD, code) for code in FAILOVER_HOLDS)
+        for each in related
+    )
+
+
+def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
+    """Return the seconds from an interruption to the replica's next step; 0 if it needs a person.
+
+    The time grows once the replica is starting.
+    """
+    own_wait = _wait(rows, row)
+    if own_wait > WAIT_MAX or not _can_recover(rows, row):
+        return 0.0
+    if row.job and row.job.outcome == "done" and rows.devices[row.node].state == "offline":
+        own_wait = WAIT_MAX  # neighbours that have just booted leave it to its device that long
+    waits = []
+    for group in _dependencies(rows, row):
+        if not any(each.healthy or _can_recover(rows, each) for each in group):
+            return 0.0
+        waits.append(min(_wait(rows, group[0]), WAIT_MAX))
+    if waits:  # it may fail until its dependencies are back
+        return max(own_wait, *waits) + TAKEOVER_TIME + START_TIME
+    siblings = rows.replicas_at_site.get((row.full_workload_name, row.site), ())
+    instances = [each for each in siblings if each.slot == row.slot and each.state != "unknown"]
+    if any(e.state in conditions.FAILING_STATES or e.is_marked_unhealthy for e in instances):
+        return 0.0
+    is_starting = any(each.state in {"pulling", "starting"} for each in instances)
+    return own_wait + TAKEOVER_TIME + (START_TIME if is_starting else 0.0)
+
+
+def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a connected standby confirms that an offline replica's data is out of reach.
+
+    After a power cut, neighbours have never seen the device, so they do not report it dead.
+    """
+    device = rows.devices.get(row.node)
+    if device is None or device.state != "offline":
+        return False
+    reports = (e for each in rows.connected_devices(row.site) for e in _data(rows, row, each))
+    return any(each.role == "copy" and each.generation for each in reports)
+
+
+def _dependencies(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[ReplicaRow]]:
+    """Yield the replicas of each workload that a replica needs or calls at its site."""
+    workloads = rows.ledger.deployments[row.deployment].workloads_by_name
+    needed = dependencies.all_dependencies(workloads, row.workload)
+    names = {f"{row.deployment}/{each}" for each in needed}
+    for name in workloads.keys() & {row.workload, *needed}:
+        names.update(workloads[name].calls)
+    for name in sorted(names):
+        if group := rows.replicas_at_site.get((name, row.site)):
+            yield group
+
+
+def _wait(rows: FleetRows, row: ReplicaRow) -> float:
+    """Return the longest of the waits before a takeover, which all run at the same time."""
+    deployment = rows.ledger.deployments[row.deployment]
+    spec = deployment.workloads_by_name.get(row.workload)
+    if spec is None:
+        return 0.0
+    owner = replicated_data.replicating_workload(deployment, spec) or spec
+    waits = [owner.replicate.failover_after if owner.replicate else 0.0]
+    for member in (owner, *colocation.colocated_workloads(deployment, spec)):
+        if member.failover == "strict":
+            waits += (member.lease, LEASE_WAIT)
+    return max(waits)
+
+
+def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return False if the replica lacks a quorum, or cannot leave its failed device."""
+    deployment = rows.ledger.deployments[row.deployment]
+    spec = deployment.workloads_by_name.get(row.workload)
+    device = rows.devices.get(row.node)
+    if spec is None or device is None:
+        return False
+    if spec.failover == "strict" and not _may_have_quorum(rows, row.site):
+        return False
+    connected = rows.connected_devices(row.site)
+    if any(each.name == row.node for each in connected):
+        return True
+    if not connected or spec.failover == "none" or "@" in row.replica:
+        return False
+    if not replicated_data.replicating_workload(deployment, spec):
+        return True
+    site = rows.devices_by_site[row.site]
+    others = (each for each in site if each is not device and each.state not in GONE_STATES)
+    reports = (status for each in others for status in _data(rows, row, each))
+    return any(each.role != "none" and not (each.hold or each.is_damaged) for each in reports)
+
+
+def _may_have_quorum(rows: FleetRows, site: str) -> bool:
+    """An offline voter counts, because it may still be booting."""
+    document = rows.ledger.voters.get(site)
+    voters = document.voters if document else ()
+    possible = {e.id for e in rows.devices_by_site.get(site, ()) if e.state not in GONE_STATES}
+    return len(possible.intersection(voters)) >= quorum_size(len(voters))
+
+
+def _data(rows: FleetRows, row: ReplicaRow, device: NodeRow) -> list[DataStatus]:
+    """Return what a device reports about a replica's replicated volumes."""
+    names = replicated.replicated_volumes(rows.ledger.deployments[row.deployment], row.slot)
+    return [each for each in device.data or () if replicated.describes(each, row.slot, names)]

@@ -1,0 +1,202 @@
+"""The notifications of a site that loses a device, or its power."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge import conditions, health
+from edge.api.nodes import DataStatusRow, ReplicaRow
+from edge.ctl.fleet import overview
+from edge.model.replication import Replicate
+from edge.upgrades.releases import REBOOTING_FEATURE
+from hub.alerts import detection, lifecycle, loop
+from tests.support import builders
+from tests.support.health import api_rows
+from tests.support.stateful import Fleet, database
+
+LEASE_HOLD = (conditions.create(conditions.HOLD, "failover"),)
+NODES = ("n1", "n2", "n3")
+
+
+def data(role, **changes):
+    return (DataStatusRow(slots=("notes/db.1",), role=role, **changes),)
+
+
+class Site:
+    """The database is on n1, its copy on n2, and a service that needs it on n3."""
+
+    def __init__(self, failover="strict", failover_after=60):
+        fleet = Fleet()
+        voters = builders.signed(builders.voters(*fleet.devices.values()))
+        fleet.state.add_document(builders.trust.judge(voters, fleet.state.ledger, builders.NOW))
+        db = database(failover=failover, replicate=Replicate(failover_after=failover_after))
+        fleet.deploy(db, builders.workload("web", failover="available", site_needs=("db",)))
+        self.rows = api_rows(fleet.state, replicas=(), unplaced={})
+        self.state = lifecycle.AlertState()
+        self.device("n1", data=data("primary"))
+        self.device("n2", data=data("copy"))
+        self.replica("db", "n1")
+        self.replica("web", "n3")
+
+    def device(self, name, state="ready", **changes):
+        changes |= {"state": state, "reporting": state in {"ready", "partitioned"}}
+        nodes = [replace(e, **changes) if e.name == name else e for e in self.rows.nodes]
+        self.rows = replace(self.rows, nodes=nodes)
+        for row in self.rows.replicas:
+            if row.node == name and not changes["reporting"]:
+                self.replica(row.workload, name, "unknown")
+
+    def replica(self, workload, node, state="running", **changes):
+        row = ReplicaRow(
+            deployment="notes",
+            workload=workload,
+            replica=f"{workload}.1",
+            slot=f"notes/{workload}.1",
+            revision=1,
+            wanted=1,
+            node=node,
+            site="home",
+            state=state,
+            healthy=state == "running",
+            **changes,
+        )
+        others = (each for each in self.rows.replicas if each.workload != workload)
+        self.rows = replace(self.rows, replicas=(*others, row))
+
+    def run(self, seconds, kind=""):
+        """Return the notifications of one kind, or else the critical ones."""
+        sent = []
+        for _ in range(0, seconds, 10):
+            self.rows = replace(self.rows, now=self.rows.now + 10)
+            problems = detection.detect(health.find_problems(self.rows), self.rows)
+            before = self.state.alerts
+            self.state = lifecycle.update_alerts(self.state, problems, self.rows.now)
+            sent += (e.row for e in loop.alerts_to_notify(before, self.state.alerts))
+        return [e for e in sent if not e.ended_at and (e.kind == kind if kind else e.is_critical)]
+
+    def cut_power_and_lose_n1(self, seconds):
+        for name in NODES:
+            self.device(name, "offline")
+        assert not self.run(seconds)
+        self.device("n2", data=data("copy", generation=1))
+        self.device("n3")
+        self.replica("web", "n3", "waiting")
+
+
+@pytest.mark.parametrize("event", ["power loss", "split", "site power cut"])
+def test_a_failover_in_time_raises_no_critical_alert(event):
+    site = Site()
+    if event == "site power cut":
+        site.cut_power_and_lose_n1(280)
+    elif event == "split":
+        site.device("n1", "partitioned")
+        site.replica("db", "n1", "waiting", conditions=LEASE_HOLD)
+    else:
+        site.device("n1", "dead")
+        site.replica("web", "n3", "backing-off")
+    site.run(80)
+    site.replica("db", "n2", "starting")
+    site.run(40)
+    site.replica("db", "n2")
+    site.run(20)
+    alerts = site.state.alerts
+    assert not [each for each in (*alerts.open, *alerts.ended) if each.row.is_critical]
+
+
+@pytest.mark.parametrize("is_power_cut", [False, True])
+def test_a_copy_that_waits_for_promotion_is_critical(is_power_cut):
+    site = Site("available", failover_after=30)
+    if is_power_cut:
+        site.cut_power_and_lose_n1(30)
+    else:
+        site.device("n1", "dead")
+    (alert,) = site.run(100, "workload-down")
+    assert alert.is_critical
+    assert "notes/db" in alert.subjects
+
+
+@pytest.mark.parametrize(
+    ("settings", "name", "changes"),
+    [
+        ({"failover": "none"}, "n2", {}),
+        ({"failover_after": 3600}, "n2", {}),
+        ({}, "n2", {"data": ()}),
+        ({}, "n2", {"data": data("copy", hold="outdated")}),
+        ({}, "n2", {"data": data("copy", is_damaged=True)}),
+        ({}, "n3", {"state": "dead"}),
+    ],
+)
+def test_an_outage_that_needs_a_person_is_not_delayed(settings, name, changes):
+    site = Site(**settings)
+    site.device("n1", "dead")
+    site.device(name, **changes)
+    assert "notes/db" in site.run(70, "workload-down")[0].subjects
+
+
+def test_a_crash_ends_the_grace_period():
+    site = Site()
+    site.device("n1", "dead")
+    site.run(30)
+    site.replica("db", "n2", "backing-off")
+    assert site.run(40)
+
+
+def test_a_slow_start_without_a_failure_has_no_grace_period():
+    site = Site()
+    site.replica("db", "n1", "starting")
+    assert site.run(70)
+
+
+def test_an_earlier_short_outage_does_not_make_a_failover_critical():
+    site = Site()
+    site.replica("db", "n1", "starting")
+    site.run(50)
+    site.replica("db", "n1")
+    site.run(30)
+    site.device("n1", "dead")
+    assert not site.run(90)
+    assert site.run(50)
+
+
+@pytest.mark.parametrize("state", ["dead", "offline", "leaving"])
+@pytest.mark.parametrize(
+    ("failover", "name"), [("available", "n1"), ("available", "n2"), ("strict", "n3")]
+)
+def test_a_lost_primary_standby_or_voter_notifies_after_five_minutes(failover, name, state):
+    site = Site(failover)
+    site.device(name, state)
+    assert not site.run(330, "redundancy-lost")
+    (alert,) = site.run(10, "redundancy-lost")
+    assert f"edgectl node replace {name}" in alert.advice
+    assert alert.is_advisory
+    site.device(name, "revoked")
+    site.run(130)
+    assert alert.id in {each.id for each in site.state.alerts.ended}
+
+
+@pytest.mark.parametrize(
+    ("names", "changes"),
+    [
+        (NODES, {"state": "offline"}),
+        (["n3"], {"state": "dead"}),
+        (["n2"], {"state": "relayed"}),
+        (["n2"], {"state": "dead", "features": (REBOOTING_FEATURE,)}),
+    ],
+    ids=["whole site", "unused voter", "uplink", "reboot"],
+)
+def test_other_absences_lose_no_redundancy(names, changes):
+    site = Site("available")
+    for name in names:
+        site.device(name, **changes)
+    assert not site.run(500, "redundancy-lost")
+
+
+def test_flapping_passes_status_while_the_device_is_stable_and_notifies_once():
+    site = Site()
+    healthy = api_rows(Fleet().state)
+    for notifications in (1, 0):
+        site.rows = replace(site.rows, reconnects={"n1": 6}, reconnected_at={"n1": site.rows.now})
+        assert len(site.run(290, "flapping")) == notifications
+        for is_ok in (False, True):
+            (alert,) = (each.row for each in site.state.alerts.open if each.kind == "flapping")
+            assert overview.summarise(healthy, [alert]).ok == is_ok
+            assert not site.run(10, "flapping")
