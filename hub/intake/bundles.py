@@ -324,7 +324,9 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
     if request.subject.startswith(READ_ONLY_CLIENT_PREFIX) and request.key in state.viewers.revoked:
         problem = f"the key of MQTT client {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
-    issued = state.issued.get(request.subject, ())
+    issued = tuple(state.issued.get(request.subject, ()))
+    if enrolment.is_at_certificate_limit(issued, now):  # rare, and the filter reads all devices
+        issued = enrolment.without_former_devices(issued, request.key, state.ledger)
     is_reused = enrolment.find_reusable_certificate(issued, request.key, now)
     if is_reused or not enrolment.is_at_certificate_limit(issued, now):
         return None

@@ -58,6 +58,22 @@ def is_at_certificate_limit(issued: Iterable[IssuedCertificate], now: float) -> 
     return sum(each.not_after > now for each in issued) >= CERTIFICATES_PER_CLIENT_MAX
 
 
+def without_former_devices(
+    issued: Iterable[IssuedCertificate], key: str, ledger: Ledger
+) -> tuple[IssuedCertificate, ...]:
+    """Return the certificates that count towards the limit of the device that has ``key``.
+
+    Those of its revoked predecessors do not, or a name could be replaced only a few times.
+    """
+    former = _revoked_keys(ledger) - {key}
+    return tuple(each for each in issued if each.key not in former)
+
+
+def _revoked_keys(ledger: Ledger) -> set[str]:
+    members = (each.member for each in ledger.members.values())
+    return {each.keys.tls for each in members if ledger.is_revoked(each.device)}
+
+
 def revoked_serials(
     issued: Mapping[str, Sequence[IssuedCertificate]], ledger: Ledger, now: float
 ) -> frozenset[int]:
@@ -65,8 +81,7 @@ def revoked_serials(
 
     Includes those of a revoked device whose name another device now uses.
     """
-    members = (each.member for each in ledger.members.values())
-    revoked_keys = {each.keys.tls for each in members if ledger.is_revoked(each.device)}
+    revoked_keys = _revoked_keys(ledger)
     return frozenset(
         each.serial
         for subject, certificates in issued.items()
