@@ -35,5 +35,9 @@ EXAMPLES = {
         "--site rome --uses 10 --file join.toml": "ten",
     },
     "node label": {"n1 role=till": "set a label", "n1 role-": "remove it"},
+    "node replace": {
+        "n1": "step by step",
+        "n1 --file join.toml --no-wait": "run it again when the new device has joined",
+    },
     "node drain": {"n1 --wait": "before maintenance"},
 }

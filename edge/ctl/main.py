@@ -78,7 +78,7 @@ COMMAND_GROUPS = {
         "integrations": ("integrations:integrations", "Connect Prometheus or Home Assistant."),
     },
     "Devices and sites": {
-        "node": ("node:node", "Approve, label, cordon, drain, reboot or revoke devices."),
+        "node": ("node:node", "Approve, label, drain, reboot, replace or revoke devices."),
         "token": ("token:token", "Manage join tokens for new devices."),
         "site": ("site:site", "Manage a site's address, DNS and quorum."),
         "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),

@@ -103,7 +103,7 @@ def _check_name_is_free(context: VerificationInput, document: Member) -> Refused
     if context.is_from_storage and ledger.revocation and _is_listed(ledger.revocation, document):
         return None  # it had the name before
     problem = f"the name {name!r} belongs to device {holder}"
-    advice = f"to replace it, join with a token from `edgectl token create --replaces {name}`"
+    advice = f"to replace it, join with a token from `edgectl node replace {name}`"
     return Refused(reason="name-taken", problem=f"{problem}; {advice}")
 
 

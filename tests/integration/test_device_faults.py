@@ -172,7 +172,7 @@ def test_rejects_a_token_of_another_fleet(fleet):
 def test_rejects_a_second_device_with_the_same_name(fleet):
     code, output = failed_join(fleet, "n1", token(fleet))
     assert code == NOT_ALLOWED
-    assert "--replaces n1" in output
+    assert "node replace n1" in output
 
 
 def test_second_fleet_init_keeps_the_root_key(fleet):

@@ -132,10 +132,11 @@ EXHAUSTIVE_PARTS = {
         ("edge/trust", "edge/ctl/release", "edge/ctl/apply"),
     ),
     "succession": Part(
-        8,
-        "replaced operators, canaries and voters",
+        12,
+        "replaced operators, devices, canaries and voters",
         integration(
             "operator_succession unverified_revisions replaced_canaries_and_voters approvals"
+            " node_replace"
         ),
         ("edge/trust", "edge/ctl/fleet", "edge/ctl/failover"),
     ),

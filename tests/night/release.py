@@ -93,6 +93,15 @@ RELEASE_PARTS = {
         "a real application through five events",
         on_labs("soak::a_real_application_keeps_working_through_ordinary_events[split]"),
     ),
+    "release-replace": Part(
+        10,
+        "the replacement of devices and their votes",
+        (
+            *on_labs("node_replace"),
+            "unit-long tests/edge/ctl/commands/test_node_replace.py",
+            "unit-long tests/sim/test_vote_transfer.py",
+        ),
+    ),
     "release-network": Part(
         20,
         "sites, gateways, DNS, IPv6, link stalls, enrolment, several hubs and the lab",

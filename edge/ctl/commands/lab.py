@@ -149,14 +149,21 @@ def add(*, name: str | None, site: str | None, client: bool) -> None:
 @lab.command()
 @NAME_OPTION
 @MACHINE_ARGUMENT
-def wipe(machine: str, name: str | None) -> None:
+@click.option(
+    "--join",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Enrol with this file from `edgectl node replace`, and print the new device's ID.",
+)
+def wipe(machine: str, name: str | None, join: Path | None) -> None:
     """Erase a lab device's disk, and enrol it again under its name.
 
     The device loses its keys, images and volumes, and its injected faults end. It joins like new
     hardware, through `edgectl token create --replaces`, so the hub must be reachable.
     """
-    _fleet(name).wipe(machine)
+    device = _fleet(name).wipe(machine, join)
     _log(f"{machine} is wiped, and has enrolled again")
+    if join:
+        click.echo(device)
 
 
 @lab.command()

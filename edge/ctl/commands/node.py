@@ -7,6 +7,7 @@ import click
 from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.actions import devices as device_actions
+from edge.ctl.commands.node_replace import replace_node
 from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
 from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval
@@ -39,7 +40,10 @@ node_names_argument = click.argument(
 
 @click.group()
 def node() -> None:
-    """Approve, label, cordon, drain, reboot or revoke devices."""
+    """Approve, label, drain, reboot, replace or revoke devices."""
+
+
+node.add_command(replace_node)
 
 
 @node.command()

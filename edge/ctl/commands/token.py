@@ -1,17 +1,14 @@
 """`edgectl token`: manages the join tokens with which devices enrol."""
 
-import secrets
-import sys
-from collections.abc import Mapping
 from pathlib import Path
 
 import click
 
-from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
-from edge.ctl.commands.shared import join_file_output
+from edge.ctl.commands.shared import join_file_output, join_tokens
+from edge.ctl.commands.shared.join_tokens import TokenRequest
 from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
-from edge.ctl.fleet import approval, join_command
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet, normalise_hub_url, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
@@ -19,21 +16,12 @@ from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_o
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import node_not_found, not_found
 from edge.documents import Member, Node, Voucher
-from edge.errors import ConfigError
-from edge.joinfile import JoinFile
 from edge.text_utils import pluralise
 from edge.trust import authority
-from edge.units import DAY, KIB
+from edge.units import DAY
 
 TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "approve")
-TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 DEFAULT_LIFETIME = DAY
-TOKEN_BACKDATE_SECONDS = 300.0
-"""A join token is valid from this long before its creation, in case the hub's clock is slow."""
-CHECKSUMS_FILE = "SHA256SUMS"
-MAX_CHECKSUMS_BYTES = 64 * KIB
-INSTALLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
-"""The folder where edgectl's Debian package installs the checksums of the edge-node packages."""
 
 
 @click.group()
@@ -101,7 +89,8 @@ def create(  # noqa: PLR0913 - one parameter for each option
     for that package, edge-node must already be installed.
 
     With --replaces, the token admits one new device. That device inherits the name of the replaced
-    device, and by default also its site and labels.
+    device, and by default also its site and labels. `edgectl node replace` also transfers its
+    secrets and its vote.
     """
     addresses = tuple(map(normalise_hub_url, hubs))
     with open_fleet(opts.context) as fleet:
@@ -113,29 +102,18 @@ def create(  # noqa: PLR0913 - one parameter for each option
             advice = f" {replaces} is already revoked, so repeat its site and labels."
             raise click.UsageError(f"Missing option '--site'.{advice if replaces else ''}")
         new_labels = approval.parse_labels(labels) or (replaced.labels if replaced else {})
-        seed = secrets.token_bytes(sealing.SEED_BYTES)
-        now = fleet.now()
-        voucher = Voucher(
-            fleet=fleet.context.fleet,
-            id=f"v-{secrets.token_hex(TOKEN_ID_BYTES)}",
-            key=sealing.SigningKey(seed).public,
+        request = TokenRequest(
             site=site,
-            uses=1 if replaces else uses,
-            opens_at=now - TOKEN_BACKDATE_SECONDS,
-            closes_at=now + expires,
-            issued_at=now,
             labels=new_labels,
-            approve=approve,
-            scope=fleet.local_operator.scope.name,
+            lifetime=expires,
+            uses=1 if replaces else uses,
+            needs_approval=approve,
             replaces=replaces or "",
+            hubs=addresses,
+            as_command=as_command,
+            packages=packages,
         )
-        join = _join_file(fleet, voucher, seed, addresses)
-        text = joinfile.render(join)
-        if as_command:
-            offered = _hub_packages(fleet, packages)
-            text = join_command.render(text, join.hubs[0], offered) + "\n"
-        with join_file_output.provisional_join_file(file, text, voucher.id):
-            fleet.submit_signed_documents([voucher], [join.voucher])
+        voucher, text = join_tokens.issue_token(fleet, request, file)
     until = tables.format_time(voucher.closes_at)
     devices = pluralise(voucher.uses, "device")
     terminal.print_message(f"token {voucher.id}: {devices} at {site}, until {until}")
@@ -161,7 +139,8 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
             click.confirm(question, abort=True, err=True)
         fetch_advice_input(fleet)
         fleet.submit(build_next_revocation_list(fleet, devices=(device,)))
-        terminal.print_message(f"{name}: revoked; approve the new device when it has joined")
+        terminal.print_message(f"{name}: revoked")
+        terminal.print_message(f"when the new device has joined, run `edgectl node replace {name}`")
         print_revocation_advice(fleet, {device})
     return document
 
@@ -212,42 +191,6 @@ def _admitted_devices(fleet: Fleet, identity: str) -> set[str]:
     rejected = (each.document for each in fleet.snapshot.rejected.values())
     members = (*(each.member for each in fleet.ledger.members.values()), *rejected)
     return {e.device for e in members if isinstance(e, Member) and e.voucher == identity}
-
-
-def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
-    """Return the edge-node packages that the join command may download from the hub.
-
-    Raises `ConfigError` if the hub lacks a package in the local checksum file, so that no unusable
-    token is created.
-    """
-    path = (folder or INSTALLED_PACKAGES_FOLDER) / CHECKSUMS_FILE
-    sums = files.read(path, at_most=MAX_CHECKSUMS_BYTES)
-    if sums is None and folder is None:  # installed by pip, as devices may be
-        terminal.print_message("the join command requires edge-node to be installed on the device")
-        return {}
-    if sums is None:
-        raise ConfigError(f"cannot build the join command: there is no file {path}")
-    known = join_command.parse_checksums(sums.decode(errors="replace"))
-    on_hub = fleet.hub.list_device_packages()
-    if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
-        problem = f"cannot build the join command: the hub has no {missing[0]}"
-        advice = "copy the package to /var/lib/tutti-hub/packages, or use matching releases"
-        raise ConfigError(f"{problem} (has: {', '.join(on_hub) or 'none'}); {advice}")
-    return known
-
-
-def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]) -> JoinFile:
-    floors = {"trust": fleet.trusted_keys.version}
-    if fleet.ledger.revocation is not None:
-        floors["revocation"] = fleet.ledger.revocation.version
-    return JoinFile(
-        fleet=voucher.fleet,
-        root=fleet.context.anchor,
-        hubs=hubs or tuple(hub.url for hub in fleet.trusted_keys.hubs),
-        seed=seed,
-        voucher=fleet.sign(voucher),
-        floors=floors,
-    )
 
 
 def _state(fleet: Fleet, voucher: VoucherRow) -> str:

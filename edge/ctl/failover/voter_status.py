@@ -130,11 +130,13 @@ def describe_quorum(status: VoterStatus) -> str:
 def replacement_advice(status: VoterStatus) -> tuple[str, ...]:
     """Return how to replace each voter that can no longer vote."""
     command = f"edgectl site voters {status.site}"
-    lines = []
+    lines = (
+        ["to replace a voter's hardware, run `edgectl node replace NAME`"] if status.gone else []
+    )
     for voter in status.gone:
         steps = [f"`{command} --remove {voter}`", f"`{command} --add NODE`"]
         first, second = steps if status.voters[1:] else reversed(steps)  # the list is never empty
-        lines.append(f"to replace voter {voter}, run {first}, then {second}")
+        lines.append(f"to give the vote of {voter} to another device, run {first}, then {second}")
     if status.gone and len(status.voters) - len(status.gone) < status.majority:
         lines.append("without a majority, switch the old voters off and add --force")
     return tuple(lines)

@@ -29,7 +29,16 @@ from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
 from edge.api.links import LinkMade, LinkRow, Links, LinkWish
-from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vouchers
+from edge.api.nodes import (
+    NeighbourRow,
+    Neighbours,
+    NodeRow,
+    Nodes,
+    ReplicaRow,
+    Replicas,
+    VoucherRow,
+    Vouchers,
+)
 from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow
 from edge.api.telemetry import Figures, FiguresRow
 from edge.api.upgrades import UpgradeProgress
@@ -371,6 +380,10 @@ class HubClient:
         """Return the progress of the newest upgrade and its ETag, None if nothing changed."""
         with _explain_missing_route("upgrades"):
             return self._long_poll("/v1/upgrade", UpgradeProgress, etag, wait)
+
+    def neighbours(self, site: str) -> tuple[NeighbourRow, ...]:
+        """Return how the devices of a site see each other."""
+        return _decode(self._get(f"/v1/neighbours?site={quote(site)}"), Neighbours).neighbours
 
     def list_join_tokens(self) -> tuple[VoucherRow, ...]:
         """Return every join token on the hub, including those that this machine distrusts."""

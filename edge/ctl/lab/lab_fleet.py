@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import debug_log, files
+from edge import debug_log, files, joinfile
 from edge.ctl import main
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
@@ -39,7 +39,8 @@ from edge.lab.layout import (
     LabMachine,
 )
 from edge.lab.servers import postgresql
-from node.device.device import CERTIFICATE_FILE
+from node.device import identity
+from node.device.device import CERTIFICATE_FILE, KEYS_FILE
 from node.settings import UplinkType
 
 HUB_PORT = 8443
@@ -233,21 +234,28 @@ class LabFleet:
             self.wait_ready(name)
         return self.lab.machine(name)
 
-    def wipe(self, name: str) -> None:
-        """Erase a device's disk, and enrol it as its own replacement, with new keys."""
+    def wipe(self, name: str, join: Path | None = None) -> str:
+        """Erase a device's disk, enrol it as its own replacement, and return its new ID."""
         machine = self.lab.machine(name)
         if not machine.has_podman:
             raise LabError(f"cannot wipe {name}: only devices can be wiped")
+        token = _read_replacement_token(join, name) if join else ""
         rows = self._node_rows()  # first, so that nothing changes if the hub is away
         self.substrate.kill(name)
         is_enrolled = any(row["name"] == name for row in rows)
         purpose = ("--replaces", name, "--yes") if is_enrolled else ("--site", machine.site)
-        token = self._edgectl("token", "create", *purpose)
+        token = token or self._edgectl("token", "create", *purpose)
         self.substrate.wipe(name)
         files.write(_join_file(machine), token.encode())
         self.boot(name)
         self.faults.heal(name, NODE_PROGRAM)
-        self.wait_ready(name)
+        self.wait_ready(name, states=("ready", "pending"))
+        keys = identity.load(machine.state / KEYS_FILE)
+        if keys is None:
+            raise LabError(
+                f"cannot enrol {name}: see {self.substrate.log_path(name, NODE_PROGRAM)}"
+            )
+        return keys.device
 
     def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
         """Return the command line that runs ``argv`` on a machine."""
@@ -285,13 +293,13 @@ class LabFleet:
             ],
         }
 
-    def wait_ready(self, *names: str) -> None:
+    def wait_ready(self, *names: str, states: Sequence[str] = ("ready",)) -> None:
         """Wait until these devices, or else all, have enrolled and are reporting."""
         deadline = time.monotonic() + ENROL_TIMEOUT
         expected = set(names) or {node.name for node in self.lab.nodes}
         while time.monotonic() < deadline:
             rows = self._node_rows()
-            if expected <= {row["name"] for row in rows if row["state"] == "ready"}:
+            if expected <= {row["name"] for row in rows if row["state"] in states}:
                 return
             time.sleep(POLL_INTERVAL)
         logs = self.substrate.log_path(self.lab.nodes[0].name, NODE_PROGRAM).parent
@@ -513,6 +521,14 @@ def _run_folder(machine: LabMachine) -> Path:
 
 def _join_file(machine: LabMachine) -> Path:
     return machine.podman_config_dir / "join.toml"
+
+
+def _read_replacement_token(path: Path, name: str) -> str:
+    text = (files.read(path, at_most=joinfile.JOIN_MAX) or b"").decode(errors="replace")
+    if joinfile.voucher(joinfile.parse(text)).replaces != name:
+        advice = f"write one with `edgectl node replace {name} --file FILE`"
+        raise LabError(f"cannot wipe {name}: {path} is no join file for its replacement; {advice}")
+    return text
 
 
 def check_context_name_free(lab: LabLayout) -> None:

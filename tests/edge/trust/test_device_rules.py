@@ -424,7 +424,7 @@ def test_a_successor_may_take_a_revoked_devices_name():
     successor = a.successor(SPARE, "n1", "v2")
     refused = judge(successor, ledger, a.NOW)
     assert refused.reason == "name-taken"
-    assert "`edgectl token create --replaces n1`" in refused.problem
+    assert "`edgectl node replace n1`" in refused.problem
     record_accepted(ledger, a.revocation(devices=(N1.id,)))
     ledger.record(judge(successor, ledger, a.NOW))
     assert ledger.names["n1"] == SPARE.id

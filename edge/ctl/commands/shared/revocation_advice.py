@@ -14,7 +14,7 @@ def fetch_advice_input(fleet: Fleet) -> None:
 
 
 def print_revocation_advice(fleet: Fleet, devices: set[str]) -> None:
-    _print_rotation_advice(fleet, devices)
+    print_rotation_advice(fleet, devices)
     for site, document in sorted(fleet.ledger.voters.items()):
         if not devices.isdisjoint(document.voters):
             status = voter_status.site_voter_status(fleet.ledger, site)
@@ -24,7 +24,7 @@ def print_revocation_advice(fleet: Fleet, devices: set[str]) -> None:
                 terminal.print_message(line)
 
 
-def _print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
+def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
     """Print which of the fetched secrets and registry logins revoked devices can still read."""
     held = sorted(name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys())
     subject = "the revoked device" if len(devices) == 1 else "the revoked devices"

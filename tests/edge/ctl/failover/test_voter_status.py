@@ -115,7 +115,8 @@ def test_revoked_voter_uses_up_a_tolerated_failure():
     result = without_n3(N1, N2, N3)
     assert (result.majority, result.may_be_lost) == (2, 0)
     assert "none may fail" in voter_status.describe_quorum(result)
-    (advice,) = voter_status.replacement_advice(result)
+    hardware, advice = voter_status.replacement_advice(result)
+    assert "edgectl node replace" in hardware
     assert advice.index(f"--remove {N3.id}") < advice.index("--add")
     assert voter_status.former_voter_ids(result, [row(N1, 1), row(N3, 1)]) == {"n3": N3.id}
 
@@ -124,6 +125,6 @@ def test_revoked_only_voter_is_removed_last_and_by_force():
     result = without_n3(N3)
     assert result.may_be_lost == 0
     assert "no strict replica" in voter_status.describe_quorum(result)
-    steps, force = voter_status.replacement_advice(result)
+    _, steps, force = voter_status.replacement_advice(result)
     assert steps.index("--add") < steps.index("--remove")
     assert "--force" in force

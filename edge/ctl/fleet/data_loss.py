@@ -1,0 +1,63 @@
+"""Which data is lost together with a device, according to the devices' last reports."""
+
+from collections.abc import Iterator, Sequence
+
+from edge import units
+from edge.api.nodes import NodeRow
+from edge.model import VolumeStatus
+from edge.model.replication import DataStatus
+from edge.names import deployment_of
+from edge.placement import data_moves
+
+
+def describe_data_loss(device: NodeRow, rows: Sequence[NodeRow]) -> Iterator[str]:
+    """Yield a line for each volume and each standby copy on a device."""
+    others = [e for e in rows if e.site == device.site and e.id != device.id]
+    others = [each for each in others if each.state != "revoked"]
+    if device.volumes is None:
+        yield "unknown: it has not reported its volumes; all that have no copy are lost"
+    for volume in device.volumes or ():
+        unit = next((each for each in device.data or () if _has_volume(each, volume)), None)
+        outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
+        yield f"{volume.deployment}/{volume.volume}: {outcome}"
+    for unit in device.data or ():
+        if unit.role == "copy":
+            holder = _best_holder(unit, others)
+            outcome = f"{_describe_holder(holder[0])} has the data" if holder else "the last copy"
+            yield f"the copy and restore points of {', '.join(unit.slots)}: LOST; {outcome}"
+
+
+def _has_volume(unit: DataStatus, volume: VolumeStatus) -> bool:
+    if data_moves.is_diverged_volume(volume.volume):
+        return False
+    if unit.volumes and not volume.from_image:
+        return deployment_of(unit.slots[0]) == volume.deployment and volume.volume in unit.volumes
+    return volume.slot in unit.slots and not volume.replaced
+
+
+def _describe_original(unit: DataStatus, others: Sequence[NodeRow]) -> str:
+    holder = _best_holder(unit, others)
+    if holder is None:
+        return "LOST, it has no complete copy"
+    row, status = holder
+    fate = "has taken over" if status.role == "primary" else "has a copy"
+    text = f"{_describe_holder(row)} {fate}; writes since the last sync are LOST"
+    age = next((each.age for each in unit.copies if each.node == row.name), None)
+    if unit.is_behind and age is not None:
+        text += f" (at least {units.format_duration(age)})"
+    return text
+
+
+def _best_holder(unit: DataStatus, others: Sequence[NodeRow]) -> tuple[NodeRow, DataStatus] | None:
+    holders = (
+        (row, status)
+        for row in others
+        for status in row.data or ()
+        if status.role in {"primary", "copy"} and not status.is_damaged
+        if not set(status.slots).isdisjoint(unit.slots)
+    )
+    return max(holders, key=lambda e: (e[0].reporting, e[1].role == "primary"), default=None)
+
+
+def _describe_holder(row: NodeRow) -> str:
+    return row.name if row.reporting else f"{row.name}, which is offline too,"
