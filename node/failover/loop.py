@@ -194,10 +194,7 @@ class FailoverLoop:
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self._drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
-        if (promises := self.store.read_lease_votes()) is None:
-            voter.suspend_voting(now)  # the promises made since boot are unknown
-        else:
-            voter.promises.update(promises)
+        voter.restore_votes(self.store.read_lease_votes(), self.store.survey_ends_at, now)
         self._restore_leases()
         if self.store.disk.exists(DOWNTIME_FILE_NAME):
             self.load_downtime()
@@ -612,6 +609,7 @@ class FailoverLoop:
         roster = self.site_config.roster
         if roster is not self._roster and roster != self._roster:
             self.mesh.set_roster(roster)
+            self.failover.voter.site_devices = frozenset(roster.members)
         self._roster = roster
 
     def _emit(self, events: Iterable[FailoverEvent]) -> None:
@@ -710,6 +708,7 @@ class FailoverLoop:
             self.store.write_uninformed(is_uninformed=is_uninformed)
             self.store.write(self.failover.persistent_state)
             self._saved_longest_lease = self.failover.voter.longest_lease
+            self.store.write_survey_end(self.failover.voter)
             self.store.write_lease_votes(dict(self.failover.voter.promises))
         except StoreError as error:
             self.agent.emit_event("failed", "store", str(error))

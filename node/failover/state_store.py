@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from edge.errors import StoreError
 from node.device.state_files import StateFile, StateFolder
 from node.failover.owners import SavedFailoverState
-from node.lease.protocol import LeaseVote
+from node.lease.protocol import LeaseVote, Voter
 
 STATE_FILE = StateFile(
     "failover.json", SavedFailoverState, on_damage="raise", order="deterministic", is_split=True
@@ -18,6 +18,8 @@ STATE_FILE = StateFile(
 LEASE_VOTES_FILE = StateFile(
     "promises.json", dict[str, tuple[str, int, float, int]], on_damage="ignore"
 )
+SURVEY_FILE = StateFile("lease-survey.json", float, on_damage="ignore")
+"""`LeaseSurvey.ends_at`, on the tmpfs, so that a restart neither begins nor ends that wait."""
 UNINFORMED_FILE = StateFile("uninformed-voter.json", bool, on_damage="ignore")
 """Exists while `Voter.is_uninformed`, so that a restart does not end that time."""
 # The modules that declare these files are imported only if the files exist.
@@ -36,6 +38,7 @@ class FailoverStore:
         self._promises: Mapping[str, LeaseVote] = {}
         self._saved: SavedFailoverState | None = None
         self.is_uninformed = disk.exists(UNINFORMED_FILE.name)
+        self.survey_ends_at = run.load(SURVEY_FILE)
 
     def read(self) -> SavedFailoverState:
         """Return the saved failover state, or an empty one if there is none yet.
@@ -57,6 +60,12 @@ class FailoverStore:
         if is_uninformed != self.is_uninformed:
             self.disk.save(UNINFORMED_FILE, is_uninformed or None)
             self.is_uninformed = is_uninformed
+
+    def write_survey_end(self, voter: Voter) -> None:
+        """Save `SURVEY_FILE` if this device is a voter; raise `StoreError` if that fails."""
+        if voter.me in voter.voters and voter.survey.ends_at != self.survey_ends_at:
+            self.run.save(SURVEY_FILE, voter.survey.ends_at)
+            self.survey_ends_at = voter.survey.ends_at
 
     def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
         """Return this device's lease votes since boot, or None if they are unknown."""

@@ -2,8 +2,9 @@
 
 An extension is an ordinary request for a longer lease, so voters of every release grant it. Unlike
 a renewal, it counts only if *all* voters grant it. So any one voter that was there at the time
-prevents a second copy (see `Voter.is_uninformed`). A majority would not do: a voter cannot tell
-that its disk was restored, and could form another majority with one that missed the extension.
+prevents a second copy, unless it has booted since (see `Voter.is_uninformed` and
+`node.lease.survey`). A majority would not do: a voter that has forgotten the extension could form
+another majority with one that missed it.
 """
 
 from msgspec import Struct, field

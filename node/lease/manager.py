@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from edge.documents import Voters
 from edge.names import Slot
-from node.lease import extension, protocol
+from node.lease import extension, protocol, survey
 from node.lease.extension import ExtensionRound
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
 
@@ -80,6 +80,11 @@ class LeaseManager(Struct, kw_only=True):
                 holder = self.holders.get(Slot(message.slot))
                 if holder is not None:
                     holder.receive(message, device, self.voter.voters, now)
+            case protocol.LeaseQuery():
+                left = min(self._last_lease_end(now) - now, protocol.LEASE_MAX)
+                return [(device, protocol.LeaseReport(message.survey, left))]
+            case protocol.LeaseReport():
+                self.voter.survey.record_answer(device, message.survey, now + message.left)
         return []
 
     def step(
@@ -96,10 +101,10 @@ class LeaseManager(Struct, kw_only=True):
         return [*messages, *self.renew(now)]
 
     def renew(self, now: float) -> list[OutgoingLeaseMessage]:
-        """Return the renewal requests that are due for the leases that this device wants."""
+        """Return the requests that are due for the wanted leases, and the voter's queries."""
         self._renewed_at = now
         self._drop_ended_extensions(now)
-        messages: list[OutgoingLeaseMessage] = []
+        messages = self._query_devices(now)
         for slot, want in sorted(self._wanted.items()):
             holder = self._holder(slot, want)
             messages += self._extend(holder, now)
@@ -170,7 +175,29 @@ class LeaseManager(Struct, kw_only=True):
         times += [each.container_kill_time for each in self.held_leases(now).values()]
         if self.restart_grace and asking:
             times.append(self._renewed_at + extension.RESEND_INTERVAL)
+        if self._devices_to_query(now):
+            times.append(self.voter.survey.next_query_at)
         return min(times, default=None)
+
+    def _devices_to_query(self, now: float) -> list[str]:
+        if self.me not in self.voter.voters:
+            return []
+        return self.voter.survey.silent_devices(self.voter.possible_holders, now)
+
+    def _query_devices(self, now: float) -> list[OutgoingLeaseMessage]:
+        current = self.voter.survey
+        devices = self._devices_to_query(now)
+        if not devices or now < current.next_query_at:
+            return []
+        current.next_query_at = now + survey.QUERY_INTERVAL
+        current.record_answer(self.me, current.number, self._last_lease_end(now))
+        return [(each, protocol.LeaseQuery(current.number)) for each in devices if each != self.me]
+
+    def _last_lease_end(self, now: float) -> float:
+        """An unfinished extension counts too: it may have a grant from before the voter's boot."""
+        held = [each.until for each in self.holders.values()]
+        requested = [each.sent_at + each.request.lease for each in self._extensions.values()]
+        return max([now, *held, *requested])
 
     def _extend(self, holder: LeaseHolder, now: float) -> list[OutgoingLeaseMessage]:
         if not self.restart_grace:
@@ -188,7 +215,9 @@ class LeaseManager(Struct, kw_only=True):
             self._count_extension_vote(vote, self.me, now)
         return [(device, current.request) for device in sorted(missing - {self.me})]
 
-    def _count_extension_vote(self, vote: LeaseMessage, device: str, now: float) -> None:
+    def _count_extension_vote(
+        self, vote: protocol.LeaseGranted | protocol.LeaseDenied, device: str, now: float
+    ) -> None:
         self._drop_ended_extensions(now)
         current = self._extensions.get(Slot(vote.slot))
         if current is not None and isinstance(vote, protocol.LeaseGranted):

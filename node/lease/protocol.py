@@ -18,6 +18,7 @@ does I/O.
   time, any two simultaneous majorities overlap.
 - A new voter, or one with damaged state, may have missed a lease that was extended for a restart.
   It is *uninformed* for the longest extension. Such voters alone renew a lease, but begin none.
+  The same holds after a boot, until every device has reported its leases (`node.lease.survey`).
 - A request may carry a note about what the holder is about to start. Voters keep the newest note
   and return it with each promise. Any two majorities share a voter, so the next holder learns what
   was started before it.
@@ -35,6 +36,7 @@ from msgspec.structs import replace
 from edge import decoding
 from edge.names import Counter, Short, Slot, deployment_of
 from netmesh.gossip import RESTART_GRACE_MAX
+from node.lease.survey import LeaseSurvey
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5
 """The lease watchdog kills a container this many seconds before its lease expires.
@@ -135,7 +137,20 @@ class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
     round: Counter
 
 
-LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased
+class LeaseQuery(msgspec.Struct, frozen=True, array_like=True, tag="q"):
+    """Asks a device how long its leases last. Older releases do not answer."""
+
+    survey: Counter
+
+
+class LeaseReport(msgspec.Struct, frozen=True, array_like=True, tag="l"):
+    """The answer to a `LeaseQuery`; ``left`` is the seconds until the sender's leases end."""
+
+    survey: Counter
+    left: Annotated[float, Meta(ge=0, le=LEASE_MAX)]
+
+
+LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased | LeaseQuery | LeaseReport
 
 
 def encode(message: LeaseMessage) -> bytes:
@@ -164,7 +179,7 @@ class Voter(Struct, kw_only=True):
 
     Save its state before sending any reply. ``terms`` survives reboots: it has the highest takeover
     counter granted for each replica, and the device that got it. ``promises`` (the current votes)
-    may be lost in a reboot, after which the caller must call `suspend_voting`.
+    may be lost in a reboot, after which the caller must call `restore_votes`.
     """
 
     me: str
@@ -191,6 +206,29 @@ class Voter(Struct, kw_only=True):
     """When voting was suspended, after a reboot or a change of the quorum members."""
     uninformed_until: float = float("-inf")
     """When the last extended lease ends that this voter may have missed."""
+    site_devices: frozenset[str] = frozenset()
+    survey: LeaseSurvey = field(default_factory=LeaseSurvey)
+    _has_just_joined: bool = False
+    """Whether the list before the current one may have lacked this device."""
+
+    @property
+    def possible_holders(self) -> frozenset[str]:
+        return self.site_devices | self.voters
+
+    def restore_votes(
+        self, promises: Mapping[str, LeaseVote] | None, survey_ends_at: float | None, now: float
+    ) -> None:
+        """Continue from the state that a daemon restart keeps; both are None after a boot."""
+        if promises is None:
+            self.suspend_voting(now)
+            self.start_survey(now)
+        else:
+            self.promises.update(promises)
+        if survey_ends_at is not None:
+            self.survey = LeaseSurvey(ends_at=survey_ends_at)
+
+    def start_survey(self, now: float) -> None:
+        self.survey = LeaseSurvey(ends_at=now + EXTENDED_LEASE_MAX)
 
     def mark_uninformed(self, now: float) -> None:
         self.uninformed_until = now + EXTENDED_LEASE_MAX
@@ -240,6 +278,10 @@ class Voter(Struct, kw_only=True):
             # The time starts again, because the other voters may only just have got the last list.
             if self.is_uninformed(now) or self._is_joining(version, members):
                 self.mark_uninformed(now)
+            elif self._has_just_joined:
+                # Until now, voters that got the last list late could extend without this device.
+                self.start_survey(now)
+            self._has_just_joined = self.me not in self.voters or self._is_joining(version, members)
         self.version = version
         self.voters = members
 
@@ -265,6 +307,7 @@ class Voter(Struct, kw_only=True):
         if note != NO_JOB_RUN_RECORD:
             self.notes[message.slot] = note
         is_uninformed = self.is_uninformed(now)
+        is_uninformed |= self.survey.is_unknown_lease_possible(self.possible_holders, now)
         return LeaseGranted(message.slot, message.term, message.round, note, is_uninformed)
 
     def _denial_duration(
@@ -464,12 +507,14 @@ class LeaseHolder(Struct, kw_only=True):
     def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
         """Return the quorum members to send the lease request to, excluding this device.
 
-        Members that already granted it in the current round are skipped.
+        Members that already granted it in the current round are skipped, unless all of them were
+        uninformed, which may have changed.
         """
         current = self.open_round
         if current is None:
             return []
-        others = sorted(voters - current.granted - {self.me})
+        skipped = current.granted if current.has_informed_grant else frozenset()
+        others = sorted(voters - skipped - {self.me})
         is_first = current.asked_at == current.sent_at
         remaining = self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
         if not is_first or remaining < URGENT_RENEWAL_SECONDS:
@@ -528,7 +573,7 @@ class LeaseHolder(Struct, kw_only=True):
         current = self.open_round
         granted = len(current.granted) if current else 0
         if granted >= _quorum(voters):
-            return "waiting for the lease: new or repaired voters need up to a minute"
+            return "waiting for the lease: new, repaired or rebooted voters need up to a minute"
         text = f"waiting for the lease: {granted} of {_quorum(voters)} grants"
         denied = current.denied.values() if current else ()
         denials = sorted({each.why for each in denied})

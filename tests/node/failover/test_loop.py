@@ -216,6 +216,22 @@ def test_damaged_voter_stays_uninformed_across_a_restart(start: Start) -> None:
     assert not start().failover.voter.is_uninformed(clock[0])
 
 
+def test_restart_neither_ends_nor_prolongs_the_wait_for_a_silent_device(start: Start) -> None:
+    def is_grant_uninformed(at: float) -> bool:
+        clock[0] = at
+        site = start()
+        site.failover.voter.set_voters(1, [site.failover.me, N2.id], 0.0)
+        site.step()
+        clock[0] += 10
+        site.receive([(N2.id, protocol.encode(LeaseRequest(SLOT, 1, 8.0, 1, 1)))])
+        sent = [protocol.decode(body) for _, body in site.mesh.sent]
+        return [each for each in sent if isinstance(each, LeaseGranted)][-1].is_uninformed
+
+    assert is_grant_uninformed(at=100.0)
+    assert is_grant_uninformed(at=140.0)
+    assert not is_grant_uninformed(at=152.0)
+
+
 def test_promise_survives_a_restart_but_not_a_reboot(start: Start, tmp_path: Path) -> None:
     """After a restart the voter still knows; after a reboot it abstains."""
     site = start()
@@ -226,7 +242,7 @@ def test_promise_survives_a_restart_but_not_a_reboot(start: Start, tmp_path: Pat
     assert not site.wakeup.is_set()  # the reply needed no full step
     mesh = site.mesh
     assert isinstance(mesh, FakeMesh)
-    assert protocol.decode(mesh.sent[0][1]) == LeaseGranted(SLOT, 1, 1)
+    assert protocol.decode(mesh.sent[0][1]) == LeaseGranted(SLOT, 1, 1, is_uninformed=True)
     again = start()
     assert again.failover.voter.promises[SLOT].device == N2.id
     (tmp_path / "run" / "promises.json").unlink()
@@ -327,6 +343,8 @@ async def test_granted_lease_postpones_the_next_wakeup(
     assert isinstance(site.mesh, FakeMesh)
     request = protocol.decode(site.mesh.sent[-1][1])
     assert isinstance(request, LeaseRequest)
+    report = protocol.encode(protocol.LeaseReport(site.failover.voter.survey.number, 0.0))
+    site.receive([(N2.id, report), ("d-3", report)])
     assert wakes_within(site) <= protocol.RESEND_INTERVAL
     site.receive([(N2.id, protocol.encode(LeaseGranted(SLOT, request.term, request.round)))])
     assert wakes_within(site) > 2.0

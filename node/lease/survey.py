@@ -1,0 +1,42 @@
+"""Finds out whether a lease that a voter does not know of can still be in force.
+
+A voter that has booted cannot tell whether its disk was restored, and so whether it once granted a
+lease that was extended for a restart. It could wait for the longest extension. To save that minute,
+it asks every device of the site how long its leases last. No lease can be extended after the answer
+without this voter's grant.
+"""
+
+import math
+
+from msgspec import Struct, field
+
+QUERY_INTERVAL = 0.5
+"""Seconds until a device that has not answered is asked again."""
+
+
+class LeaseSurvey(Struct, kw_only=True):
+    """One voter's queries and their answers."""
+
+    ends_at: float = 0.0
+    """When every unknown lease has ended, even that of a device that never answers."""
+    lease_ends: dict[str, float] = field(default_factory=dict)
+    """Device → when the leases end that it had at the time of its answer."""
+    next_query_at: float = -math.inf
+
+    @property
+    def number(self) -> int:
+        """Return the number that distinguishes this survey's answers from an earlier one's."""
+        return int(self.ends_at * 1000)
+
+    def record_answer(self, device: str, number: int, lease_end: float) -> None:
+        if number == self.number:
+            self.lease_ends.setdefault(device, lease_end)
+
+    def silent_devices(self, devices: frozenset[str], now: float) -> list[str]:
+        """Return the devices whose answer is still needed."""
+        return sorted(devices - self.lease_ends.keys()) if now < self.ends_at else []
+
+    def is_unknown_lease_possible(self, devices: frozenset[str], now: float) -> bool:
+        if now >= self.ends_at:
+            return False
+        return any(now < self.lease_ends.get(each, math.inf) for each in devices)
