@@ -37,7 +37,7 @@ EXAMPLES = {
     "node label": {"n1 role=till": "set a label", "n1 role-": "remove it"},
     "node replace": {
         "n1": "step by step",
-        "n1 --file join.toml --no-wait": "run it again when the new device has joined",
+        "n1 --file join.toml --no-wait": "finish it later",
     },
     "node drain": {"n1 --wait": "before maintenance"},
 }

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from edge.ctl.failover.vote_transfer import VoterStep, VoteTransfer, next_step
 from edge.ctl.waiting.replacement import NEW_VOTER_WAIT
+from edge.model import Volume
+from edge.model.replication import Replicate
 from edge.sim import fleet, network
 from edge.sim.results.invariants import find_split_brain
 from edge.sim.scenario.scenario import Scenario
@@ -17,9 +19,9 @@ pytestmark = pytest.mark.long
 STRICT = builders.workload("db", failover="strict")
 
 
-def start(devices: int, **voters) -> Simulation:
+def start(devices: int, workload=STRICT, **voters) -> Simulation:
     scenario = Scenario(
-        seed=1, sites={"a": devices}, deployments={"shop": (STRICT,)}, duration=30, voters=voters
+        seed=1, sites={"a": devices}, deployments={"shop": (workload,)}, duration=30, voters=voters
     )
     return Simulation(scenario).run()
 
@@ -72,6 +74,16 @@ def test_the_replica_returns_when_a_lost_majority_is_replaced(devices, lost) -> 
     while dead:
         replace_voter(world, dead.pop(), *dead)
     only_run(world.run_for(NEW_VOTER_WAIT + 5))
+
+
+@pytest.mark.parametrize("delay", [5, 120])
+def test_the_copy_starts_when_the_primary_of_a_pair_is_replaced(delay) -> None:
+    volumes = (Volume(source="data", target="/data"),)
+    world = start(2, replace(STRICT, volumes=volumes, replicate=Replicate(every=10)))
+    primary = only_run(world).node
+    world.nodes[primary].cut_power()
+    replace_voter(world.run_for(delay), primary)
+    assert only_run(world.run_for(NEW_VOTER_WAIT + 30)).node != primary
 
 
 def test_a_new_only_voter_outwaits_the_extended_lease_of_an_isolated_holder() -> None:

@@ -298,9 +298,8 @@ def _approve(
     document = device_actions.prepare_approval(fleet, device)
     was_cordoned = former_devices.was_unschedulable(former)
     if document is None:
-        if was_cordoned and device.node and device.node.scheduling == "active":
-            advice = f"to keep replicas off it, run `edgectl node cordon {device.name}`"
-            terminal.print_message(f"note: unlike the old device, it is schedulable; {advice}")
+        if was_cordoned:
+            _restore_cordon(fleet, device)
         return
     if not (request.new_id or _is_identity_confirmed(fleet, request, device, own_token)):
         advice = "add --new-id with the ID that `edge-node status` shows on the device"
@@ -311,6 +310,19 @@ def _approve(
     if document.scheduling != "active":
         advice = f"to let it run replicas, run `edgectl node uncordon {device.name}`"
         terminal.print_message(f"{device.name}: stays unschedulable; {advice}")
+
+
+def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
+    """Cordon a device that another command approved, unless it may have been uncordoned since."""
+    if device.node is None or device.node.scheduling != "active":
+        return
+    if device.node.version > 1:
+        advice = f"to keep replicas off it, run `edgectl node cordon {device.name}`"
+        terminal.print_message(f"note: unlike the old device, it is schedulable; {advice}")
+        return
+    settings = fleet.next_device_settings_version(device)
+    fleet.submit(approval.with_scheduling_state(settings, "cordoned"))
+    terminal.print_message(f"{device.name}: cordoned, like the old device")
 
 
 def _is_identity_confirmed(

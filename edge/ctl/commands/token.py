@@ -1,5 +1,6 @@
 """`edgectl token`: manages the join tokens with which devices enrol."""
 
+from collections.abc import Mapping
 from pathlib import Path
 
 import click
@@ -8,7 +9,7 @@ from edge.api.nodes import VoucherRow
 from edge.ctl.commands.shared import join_file_output, join_tokens
 from edge.ctl.commands.shared.join_tokens import TokenRequest
 from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
-from edge.ctl.fleet import approval
+from edge.ctl.fleet import approval, former_devices
 from edge.ctl.fleet.fleet import Fleet, normalise_hub_url, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, ENROLMENT_PREFIXES
@@ -98,10 +99,18 @@ def create(  # noqa: PLR0913 - one parameter for each option
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
         if replaced is not None:
             site = site or replaced.site
+        inherited: Mapping[str, str] = replaced.labels if replaced else {}
+        if (
+            replaces
+            and not site
+            and (former := former_devices.find_former_devices(fleet, replaces))
+        ):
+            site = former[-1].site
+            inherited = former_devices.inherited_labels(former[-1])
         if site is None:
             advice = f" {replaces} is already revoked, so repeat its site and labels."
             raise click.UsageError(f"Missing option '--site'.{advice if replaces else ''}")
-        new_labels = approval.parse_labels(labels) or (replaced.labels if replaced else {})
+        new_labels = approval.parse_labels(labels) or inherited
         request = TokenRequest(
             site=site,
             labels=new_labels,
@@ -124,7 +133,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
 def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher | None:
     """Revoke the device that is being replaced, and return the record of its site and labels.
 
-    A device that was revoked earlier has no record that can be verified.
+    A device that was revoked earlier may have no record in the ledger.
     """
     ledger = fleet.ledger
     device = ledger.names.get(name, "")

@@ -173,6 +173,18 @@ def test_a_stranger_is_not_approved_and_can_be_replaced(shop, site):
     assert site.ledger.closed == {spare.id}
 
 
+@pytest.mark.long
+def test_it_continues_the_separate_commands_and_respects_an_uncordon(shop, site):
+    assert shop.run("node cordon n1") == shop.run("node revoke n1 --yes") == 0
+    use_another_machine()
+    assert shop.run("token create --replaces n1 --file join.toml") == 0
+    new = shop.enrol()
+    assert shop.run("node approve n1") == shop.run("node replace n1") == 0
+    assert (site.ledger.nodes[new].scheduling, shop.voters) == ("cordoned", shop.running_ids)
+    assert shop.run("node uncordon n1") == shop.run("node replace n1") == 0
+    assert site.ledger.nodes[new].scheduling == "active"
+
+
 def test_a_hub_cannot_forge_the_settings_of_a_revoked_device(shop, site, monkeypatch):
     assert shop.run("node revoke n1 --yes") == 0
     forged = builders.signed(builders.node(DEVICES["n1"], 9, site="vault"), builders.HUB)
