@@ -173,6 +173,8 @@ class _Daemon:
             for task in tasks:
                 task.cancel()
         self.failover.close()
+        if self.services.floating_address.loaded:
+            self.services.floating_address.loaded.crashes.reset()
         if self.services.readings.loaded:
             self.services.readings.loaded.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice

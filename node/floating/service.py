@@ -16,6 +16,7 @@ from node.failover.service import FailoverService
 from node.failover.update_permits import GossipPublisher
 from node.floating import claims, clients
 from node.floating.claims import AddressClaim, Penalty
+from node.floating.crash_loop import CrashLoopDetector
 from node.floating.election import LIFETIME, Action, Election, ElectionInput
 from node.floating.lan import Lan
 from node.lazy_service import OptionalService
@@ -46,6 +47,8 @@ class FloatingAddressService(OptionalService):
         create_lan: Callable[[Callable[[], None]], Lan] = Lan,
     ) -> None:
         self.status: AddressStatus | None = None
+        loop = failover.failover_loop
+        self.crashes = CrashLoopDetector(loop.store.run, loop.clock())
         self._failover = failover
         self._agent = failover.agent
         self._network = network
@@ -80,6 +83,7 @@ class FloatingAddressService(OptionalService):
             return
         self._follow_settings()
         now = self._failover.failover_loop.clock()
+        self.crashes.update(now)
         if self._address:
             delay = min(self._step(now), STEP_INTERVAL_MAX)
             self._timer = asyncio.get_running_loop().call_later(max(0.0, delay), self.wake)
@@ -145,6 +149,8 @@ class FloatingAddressService(OptionalService):
         # a broken tunnel may be the fault of its far end.
         is_tolerated = self._election.holds and state != State.REVOKED
         obstacle = AddressStatus(self._address, state) if state and not is_tolerated else None
+        if self.crashes.is_suspended(now):
+            obstacle = AddressStatus(self._address, State.FAILED, "edge-node keeps crashing")
         self._starting_since = min(self._starting_since, now) if state == State.STARTING else inf
         is_starting = 0 <= now - self._starting_since < STARTUP_TIMEOUT
         penalty = Penalty.LEAVING if state and not is_starting else self._penalty(now)
@@ -174,6 +180,8 @@ class FloatingAddressService(OptionalService):
 
     def _penalty(self, now: float) -> Penalty:
         if self._failover.failover_loop.is_leaving or self._failover.is_rebooting:
+            return Penalty.LEAVING
+        if self.crashes.is_looping:
             return Penalty.LEAVING
         if self._agent.device_status().scheduling == "drained":
             return Penalty.DRAINED

@@ -1,8 +1,11 @@
 """A client on the LAN uses a site's floating address through faults."""
 
+import os
+import signal
 import socket
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -159,6 +162,28 @@ def test_drain_resets_a_connection_that_the_successor_does_not_know(site):
         with pytest.raises(ConnectionResetError):
             connection.recv(1)
     site.lab.edgectl("node", "uncordon", drained)
+
+
+def test_repeated_crashes_move_the_address_but_clean_restarts_do_not(site):
+    lab = site.lab
+    holder = site.holder()
+
+    def start():
+        lab.lab("start", holder)
+        time.sleep(3)
+
+    for _ in range(3):
+        manual_node.end_daemon(lab, holder)
+        start()
+        assert site.holders() == [holder]
+    for _ in range(4):
+        pid = manual_node.daemon(lab, holder, "edge-node")
+        os.kill(pid, signal.SIGKILL)
+        wait(lambda pid=pid: not Path(f"/proc/{pid}").exists(), "the daemon's end")
+        start()
+    assert site.holder() != holder
+    site.connect().close()
+    wait(lambda: site.states() == ["holding", "standby", "standby"], "the device to stand by")
 
 
 def test_frozen_daemon_loses_the_address(site):

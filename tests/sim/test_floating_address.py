@@ -53,6 +53,28 @@ def test_address_stays_through_a_daemon_restart():
     assert site.watch(15) == [{holder.name}]
 
 
+def crash_repeatedly(site, node, uptime, count):
+    for _ in range(count):
+        node.restart_daemon()
+        history = site.watch(uptime)
+    return history
+
+
+@pytest.mark.parametrize("uptime", [4, 25])
+def test_daemon_that_keeps_crashing_loses_the_address(uptime):
+    site, holder = serving_site(2)
+    crash_repeatedly(site, holder, uptime, 4)
+    assert crash_repeatedly(site, holder, uptime, 1) == [site.nodes.keys() - {holder.name}]
+
+
+def test_only_device_serves_again_after_a_crash_loop_and_forgets_it():
+    site, holder = serving_site(1)
+    crash_repeatedly(site, holder, 4, 3)
+    assert site.watch(15)[-1] == {holder.name}
+    site.simulation.run(site.simulation.kernel.now + 60)
+    assert crash_repeatedly(site, holder, 12, 1) == [{holder.name}]
+
+
 def test_paused_daemon_loses_the_address_and_does_not_renew_it_afterwards():
     site, holder = serving_site()
     holder.freeze_daemon(site.simulation.kernel.now + 13)

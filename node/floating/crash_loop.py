@@ -1,0 +1,42 @@
+"""Detects a daemon that keeps crashing, which would otherwise renew the address at every start."""
+
+from contextlib import suppress
+
+from edge.errors import StoreError
+from node.device.state_files import StateFile, StateFolder
+
+SHORT_RUNS_FILE = StateFile("short-runs.json", int, on_damage="ignore")
+"""On a tmpfs: the starts since a daemon last exited cleanly, or ran for `STABLE_AFTER`."""
+CRASH_LOOP_RUNS = 2
+STABLE_AFTER = 60.0
+SUSPENSION = 10.0
+"""Seconds after a start in which such a daemon is no candidate, so that a standby takes over."""
+
+
+class CrashLoopDetector:
+    """Counts each start in advance, because a daemon that is killed can record nothing."""
+
+    def __init__(self, run: StateFolder, now: float) -> None:
+        self._run = run
+        self._started_at = now
+        self._starts = 0
+        self._save((run.load(SHORT_RUNS_FILE) or 0) + 1)
+
+    @property
+    def is_looping(self) -> bool:
+        return self._starts > CRASH_LOOP_RUNS
+
+    def is_suspended(self, now: float) -> bool:
+        return self.is_looping and now < self._started_at + SUSPENSION
+
+    def update(self, now: float) -> None:
+        if self._starts and now >= self._started_at + STABLE_AFTER:
+            self.reset()
+
+    def reset(self) -> None:
+        self._save(0)
+
+    def _save(self, starts: int) -> None:
+        self._starts = starts
+        with suppress(StoreError):  # a full tmpfs must not cost the site its address
+            self._run.save(SHORT_RUNS_FILE, starts or None)
