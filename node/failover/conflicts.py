@@ -151,6 +151,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.owner_device_id(slot)
+        self._drop_unleased_term(slot, owner, holding)
         better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better:
             return self._follow_only_claimant(slot, holding)
@@ -162,6 +163,14 @@ class ConflictResolver(Struct, kw_only=True):
             return []
         text = f"replica moved to {self.snapshot.peer_name(best.device)} (term {best.term})"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
+
+    def _drop_unleased_term(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
+        """Lower a ``strict`` replica's recorded term to the one in which its owner runs it."""
+        claim = next((each for each in holding if each.device == owner), None)
+        if claim and self.snapshot.movable[slot].is_strict and self._is_reachable(owner):
+            term = max(claim.term, self.snapshot.hub_term(slot))
+            if term < self.ownership.current_term(slot):
+                self.ownership.follow_lease(slot, owner, term)
 
     def _follow_only_claimant(
         self, slot: Slot, holding: list[OwnershipClaim]

@@ -180,6 +180,7 @@ class FailoverLoop:
         me = self.agent.device.identity.device
         notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, terms=dict(saved.promised), notes=notes)
+        voter.copy_notes |= self.store.copy_notes
         if intact is None or self.store.is_uninformed:
             voter.mark_uninformed(now)
         voter.record_lease_length(saved.longest, now)
@@ -288,7 +289,7 @@ class FailoverLoop:
         inputs = self._constrained_input(view, now)
         self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
-        self.failover.voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
+        self._prune_votes(inputs, now)
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
@@ -317,6 +318,16 @@ class FailoverLoop:
         if not self._update_guard():
             return now + RETRY_DELAY
         return self._next_step_time(permits_at, now)
+
+    def _prune_votes(self, inputs: FailoverInput, now: float) -> None:
+        """Forget deleted replicas, and the notes on copies that no holder updates any more."""
+        voter = self.failover.voter
+        voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
+        for slot in [*map(Slot, voter.copy_notes)]:
+            movable = inputs.movable.get(slot)
+            exists = movable or self.site_config.has_fixed_replica(slot)
+            if exists and not (movable and movable.is_strict):
+                del voter.copy_notes[slot]
 
     def _next_step_time(self, permits_at: float | None, now: float) -> float:
         data_at = self.data.wake_at if self.data else None
@@ -703,6 +714,7 @@ class FailoverLoop:
 
         If it failed, nothing that depends on them may be done or sent.
         """
+        self.store.write_copy_notes(self.failover.voter.copy_notes)
         is_uninformed = self.failover.voter.is_uninformed(self.clock())
         try:
             self.store.write_uninformed(is_uninformed=is_uninformed)

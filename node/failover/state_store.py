@@ -5,10 +5,12 @@ device abstains from voting until its earlier votes have expired.
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 
 from edge.errors import StoreError
 from node.device.state_files import StateFile, StateFolder
 from node.failover.owners import SavedFailoverState
+from node.lease.copy_notes import CopyNote
 from node.lease.protocol import LeaseVote, Voter
 
 STATE_FILE = StateFile(
@@ -22,6 +24,7 @@ SURVEY_FILE = StateFile("lease-survey.json", float, on_damage="ignore")
 """`LeaseSurvey.ends_at`, on the tmpfs, so that a restart neither begins nor ends that wait."""
 UNINFORMED_FILE = StateFile("uninformed-voter.json", bool, on_damage="ignore")
 """Exists while `Voter.is_uninformed`, so that a restart does not end that time."""
+COPY_NOTES_FILE = StateFile("copy-notes.json", dict[str, CopyNote], on_damage="ignore")
 # The modules that declare these files are imported only if the files exist.
 DOWNTIME_FILE_NAME = "downtime.json"
 REPLICATION_FILE_NAME = "replication.json"
@@ -37,6 +40,7 @@ class FailoverStore:
         self.run = run
         self._promises: Mapping[str, LeaseVote] = {}
         self._saved: SavedFailoverState | None = None
+        self.copy_notes = disk.load(COPY_NOTES_FILE) or {}
         self.is_uninformed = disk.exists(UNINFORMED_FILE.name)
         self.survey_ends_at = run.load(SURVEY_FILE)
 
@@ -66,6 +70,18 @@ class FailoverStore:
         if voter.me in voter.voters and voter.survey.ends_at != self.survey_ends_at:
             self.run.save(SURVEY_FILE, voter.survey.ends_at)
             self.survey_ends_at = voter.survey.ends_at
+
+    def write_copy_notes(self, notes: Mapping[str, CopyNote]) -> None:
+        """Save the voter's notes on copies. If that fails, remove the outdated ones instead."""
+        if notes == self.copy_notes:
+            return
+        try:
+            self.disk.save(COPY_NOTES_FILE, dict(notes) or None)
+            self.copy_notes = dict(notes)
+        except StoreError:
+            with suppress(StoreError):
+                self.disk.save(COPY_NOTES_FILE, None)
+                self.copy_notes = {}
 
     def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
         """Return this device's lease votes since boot, or None if they are unknown."""

@@ -10,6 +10,7 @@ another majority with one that missed it.
 from msgspec import Struct, field
 
 from node.lease import protocol
+from node.lease.copy_notes import NO_COPY_NOTE
 from node.lease.protocol import LeaseGranted, LeaseHolder, LeaseRequest, Voter
 
 RESEND_INTERVAL = 0.25
@@ -67,5 +68,7 @@ def start_round(
     number = holder.reserve_round_number(now)
     if number is None:
         return None
-    request = LeaseRequest(holder.slot, holder.term, length, version, number)
+    request = LeaseRequest(
+        holder.slot, holder.term, length, version, number, copy_note=NO_COPY_NOTE
+    )
     return ExtensionRound(holder=holder, request=request, sent_at=now, resend_at=now)

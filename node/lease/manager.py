@@ -11,7 +11,9 @@ from msgspec import Struct, field
 
 from edge.documents import Voters
 from edge.names import Slot
-from node.lease import extension, protocol, survey
+from edge.quorum import quorum_size
+from node.lease import copy_notes, extension, protocol, survey
+from node.lease.copy_notes import CopyList
 from node.lease.extension import ExtensionRound
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
 
@@ -138,6 +140,21 @@ class LeaseManager(Struct, kw_only=True):
         """Return whether a majority of the lease quorum has recorded this job run (note)."""
         holder = self.holders.get(slot)
         return holder is not None and holder.is_note_recorded(text)
+
+    def record_copies(self, slot: Slot, copies: CopyList, now: float) -> None:
+        """Ask the quorum to record which copies of a leased replica's data are current."""
+        holder = self.holders.get(slot)
+        if holder and holder.valid_lease(now) and holder.copies != copies:
+            holder.copies = copies
+            holder.start_new_voting_round()
+
+    def recorded_copies(self, slot: Slot, now: float) -> CopyList | None:
+        """Return the quorum's list of current copies; None without the lease, or without proof."""
+        holder = self.holders.get(slot)
+        if holder is None or holder.valid_lease(now) is None:
+            return None
+        quorum = quorum_size(len(self.voter.voters))
+        return copy_notes.recorded_copies(holder.returned_copy_notes, quorum, self.voter.version)
 
     def wait_reason(self, slot: Slot, now: float) -> str:
         """Return why a replica has no lease, or "" while it has one."""

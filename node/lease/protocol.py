@@ -36,6 +36,8 @@ from msgspec.structs import replace
 from edge import decoding
 from edge.names import Counter, Short, Slot, deployment_of
 from netmesh.gossip import RESTART_GRACE_MAX
+from node.lease import copy_notes
+from node.lease.copy_notes import NO_COPY_NOTE, CopyList, CopyNote
 from node.lease.survey import LeaseSurvey
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5
@@ -97,6 +99,8 @@ class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     round: Counter
     note: JobRunRecord = NO_JOB_RUN_RECORD
     """The job run that the quorum member should record together with its vote."""
+    copy_note: CopyNote | None = None
+    """None from releases up to 0.4.0."""
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
@@ -109,6 +113,7 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     """The newest job run that this quorum member has recorded; older releases send none."""
     is_uninformed: bool = False
     """Whether the voter may have missed an extended lease; older releases ignore this."""
+    copy_note: CopyNote | None = None
 
 
 class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
@@ -202,6 +207,8 @@ class Voter(Struct, kw_only=True):
     promises: dict[str, LeaseVote] = field(default_factory=dict)
     notes: dict[str, JobRunRecord] = field(default_factory=dict)
     """Replica ID → the latest job run recorded for it; survives reboots."""
+    copy_notes: dict[str, CopyNote] = field(default_factory=dict)
+    """Replica ID → the latest note on the copies of its data; survives reboots."""
     abstains_since: float = float("-inf")
     """When voting was suspended, after a reboot or a change of the quorum members."""
     uninformed_until: float = float("-inf")
@@ -308,7 +315,10 @@ class Voter(Struct, kw_only=True):
             self.notes[message.slot] = note
         is_uninformed = self.is_uninformed(now)
         is_uninformed |= self.survey.is_unknown_lease_possible(self.possible_holders, now)
-        return LeaseGranted(message.slot, message.term, message.round, note, is_uninformed)
+        kept = copy_notes.note_to_keep(self.copy_notes.pop(message.slot, None), message.copy_note)
+        if kept:
+            self.copy_notes[message.slot] = kept
+        return LeaseGranted(message.slot, message.term, message.round, note, is_uninformed, kept)
 
     def _denial_duration(
         self, message: LeaseRequest, why: DenialReason, other: LeaseVote | None, now: float
@@ -357,6 +367,7 @@ class Voter(Struct, kw_only=True):
             if not is_promised and slot not in (self.planned or ()):
                 del self.terms[slot]
                 self.notes.pop(slot, None)
+                self.copy_notes.pop(slot, None)
                 self.promises.pop(slot, None)
 
     def _objection(
@@ -412,6 +423,7 @@ class _Round(Struct, frozen=True, kw_only=True):
     denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
     notes: Mapping[str, JobRunRecord] = field(default_factory=dict)
     """The recorded job run that each quorum member returned with its vote."""
+    copy_notes: Mapping[str, CopyNote | None] = field(default_factory=dict)
     has_informed_grant: bool = False
 
 
@@ -439,6 +451,11 @@ class LeaseHolder(Struct, kw_only=True):
     """The job run that this device wants the quorum to record."""
     newest_note: JobRunRecord | None = None
     """The newest job run that a majority of the quorum returned; None before the first lease."""
+    copies: CopyList | None = None
+    """What this device wants the quorum to record about the copies of the replica's data."""
+    returned_copy_notes: tuple[CopyNote, ...] = ()
+    """The notes in the grants of the last successful round."""
+    _copy_note: CopyNote = NO_COPY_NOTE
     _rounds: int = 0
     _last_number: int = 0
 
@@ -502,7 +519,14 @@ class LeaseHolder(Struct, kw_only=True):
             current = replace(current, asked_at=now)
         self.open_round = current
         self._last_number = max(self._last_number, current.number)
-        return LeaseRequest(self.slot, self.term, self.lease, version, current.number, self.note)
+        if self.copies:
+            wanted = CopyNote(term=self.term, voters=version, copies=self.copies)
+            self._copy_note = copy_notes.next_note(
+                self._copy_note, wanted, self.returned_copy_notes
+            )
+        return LeaseRequest(
+            self.slot, self.term, self.lease, version, current.number, self.note, self._copy_note
+        )
 
     def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
         """Return the quorum members to send the lease request to, excluding this device.
@@ -537,6 +561,7 @@ class LeaseHolder(Struct, kw_only=True):
                 current,
                 granted=current.granted | {voter},
                 notes={**current.notes, voter: message.note},
+                copy_notes={**current.copy_notes, voter: message.copy_note},
                 has_informed_grant=current.has_informed_grant or not message.is_uninformed,
             )
         self._finish_round(voters, now)
@@ -589,6 +614,7 @@ class LeaseHolder(Struct, kw_only=True):
             self._collect_notes(current, voters)
             self.open_round = None
             self.next_round_at = now + self._renewal_after
+            self.returned_copy_notes = tuple(filter(None, current.copy_notes.values()))
         elif len(voters - current.denied.keys()) < _quorum(voters):
             self.open_round = None
             self.failed_round = current

@@ -397,6 +397,9 @@ class DataCoordinator(Struct, kw_only=True):
                 break
             machine.decision = UNDECIDED
             inputs = self.inputs[name] = replace(inputs, record=result.record)
+        if isinstance(machine.state, PrimaryRules) and inputs.local.is_running:
+            copies = machine.state.list_copies(inputs)
+            site.rules.leasing.record_copies(Slot(spec.anchors[0]), copies, site.now)
         allowed = machine.updates.allowed_revision(inputs)
         machine.decision = replace(machine.decision, allowed_revision=allowed)
         if machine.order is None and machine.decision.order is not None:

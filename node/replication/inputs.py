@@ -8,6 +8,7 @@ from edge.conditions import Promotion
 from edge.model import Condition, Failover
 from edge.model.replication import MoveState, Replicate
 from node.failover.claims import Side
+from node.lease.copy_notes import CopyList
 from node.replication.models import Unit
 from node.replication.notices import DataHold, Notice, NoticeDetails
 from node.replication.orders import Order
@@ -155,6 +156,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """Whether the sides of a network split decide which of two originals stays."""
     lacks_lease: bool = False
     """Whether the replicas are ``strict``, and neither this device nor a neighbour may run them."""
+    recorded_copies: CopyList | None = None
+    """With their lease: the copies that were current when they last ran, if the voters know."""
     has_hub: bool = False
     new_epoch: int = 0
     """A random number, for an epoch that may begin in this step."""

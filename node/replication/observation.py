@@ -105,6 +105,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             side=self.side,
             follows_clients=bool(anchor and spec.settings and _follows_clients(anchor)),
             lacks_lease=bool(anchor and anchor.is_strict and not self._is_leased(anchor.slot)),
+            recorded_copies=self.rules.leasing.recorded_copies(Slot(spec.anchors[0]), self.now),
             has_hub=self.has_hub,
         )
 

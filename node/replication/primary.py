@@ -13,7 +13,9 @@ from msgspec.structs import replace
 
 from edge.rollout.health_timer import HealthTimer
 from node.failover.claims import Side
+from node.lease.copy_notes import CopyList
 from node.replication import outdated, sides, startup
+from node.replication.copy_lists import CopyListWriter
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot, SyncMode
@@ -81,6 +83,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _needed_at: float = 0.0
     _created: dict[str, str] | None = None
     _sides: SideTracker = field(default_factory=SideTracker)
+    _copy_list: CopyListWriter = field(default_factory=CopyListWriter)
+
+    def list_copies(self, inputs: UnitInput) -> CopyList:
+        """Return what the voters should know about the copies."""
+        if inputs.settings is None:
+            return CopyList()
+        return self._copy_list.update(inputs, self.schedule, inputs.settings)
 
     def side(self, inputs: UnitInput) -> Side:
         """Return the side of a network split by which this original competes with another."""

@@ -143,7 +143,7 @@ def _promote_copy(
         text = "an operator promoted a damaged copy; files may be missing or changed"
         return RecordChange(promoted, text)
     text = "an operator promoted a copy"
-    lag = state.lag(machine.original, inputs.now)
+    lag = state.lag(machine.original, inputs)
     newer = inputs.name(outdated.newer_device(inputs, record.history))
     is_dated = lag != float("inf") and not newer
     if is_dated:

@@ -16,15 +16,14 @@ from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from edge.model import ReplicaStatus
 from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
-from node.device.state_files import RunFolder, StateFile
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
 from node.replication import orders, podman_volumes, standbys
 from node.replication.coordinator import DataCoordinator
+from node.replication.copy_times import CopyTimes
 from node.replication.engine import jobs
 from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
-from node.replication.lineage import Position
 from node.replication.link import LinkTracker
 from node.replication.link_probe import LinkProbe
 from node.replication.models import Snapshot, Unit
@@ -58,7 +57,7 @@ class ReplicationService(OptionalService):
     ) -> None:
         self._loop = loop
         self._agent = loop.agent
-        self._run = settings.run
+        self._times = CopyTimes(loop.store.disk, loop.store.run)
         self._on_volumes_changed = on_volumes_changed
         self._process = ReplicationProcess(settings.pause_folder, is_unit=settings.guard == "unit")
         self.volumes = PodmanVolumes(settings.podman, self._container_ids, loop.wakeup.set)
@@ -329,31 +328,31 @@ class ReplicationService(OptionalService):
         )
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:
-            with suppress(EdgeError):  # then the time in the snapshot counts
-                current = (result.snapshot.position, result.taken_at)
-                RunFolder(self._run).save(self._time_file(unit), current)
+            self._save_time(unit, result.snapshot, result.taken_at)
         return OrderResult(
             problem=result.problem, snapshot=result.snapshot, taken_at=result.taken_at
         )
 
-    def _time_file(self, unit: Unit) -> StateFile[tuple[Position, float]]:
-        """Return the file with the copy's age. It is on a tmpfs, because every sync renews it."""
-        return StateFile(f"copy-{unit.key}.json", tuple[Position, float], on_damage="ignore")
+    def _save_time(self, unit: Unit, copy: Snapshot, taken_at: float) -> None:
+        self._times.save_boot_time(unit.key, copy, taken_at)
+        inputs = self.coordinator.inputs[unit.id]
+        # For ``strict`` replicas, the voters know whether the copy is current.
+        if inputs.settings and inputs.failover == "available":
+            self._times.keep_only({each.unit.key for each in self.coordinator.records.values()})
+            wall = self._agent.device.clock() - (self._loop.clock() - taken_at)
+            self._times.save_wall_time(unit.key, copy, wall, inputs.settings.max_lag)
 
     def _recall_time(self, unit: Unit, snapshot: Snapshot | None) -> float | None:
         """Return when a stored copy was current, in seconds since boot; None if that is unknown."""
         if snapshot is None or snapshot.is_damaged:
             return None
-        if saved := RunFolder(self._run).load(self._time_file(unit)):
-            position, taken_at = saved
-            if position == snapshot.position:
-                return taken_at
+        if (taken_at := self._times.boot_time(unit.key, snapshot)) is not None:
+            return taken_at
         now = self._loop.clock()
         wall = self._agent.device.clock()
-        is_set = wall >= max(
-            snapshot.taken_at, self._agent.ledger.floor
-        ) and clock.is_clock_synchronised(now)
-        return now - (wall - snapshot.taken_at) if is_set and snapshot.taken_at else None
+        stored = self._times.wall_time(unit.key, snapshot)
+        is_set = wall >= max(stored, self._agent.ledger.floor) and clock.is_clock_synchronised(now)
+        return now - (wall - stored) if is_set and stored else None
 
     async def require(self, name: str, job: Job) -> JobResult:
         """Run a job for one of the store's folders; raise `RuntimeFailure` if it fails."""

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.replication import Replicate
-from node.replication import outdated, restore_points, waiting
+from node.replication import copy_lists, outdated, restore_points, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
@@ -57,10 +57,13 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         """Return the seconds since the copy was current, if that is known."""
         return None if self.copy is None or self.taken_at is None else max(0.0, now - self.taken_at)
 
-    def lag(self, original: OriginalTracker, now: float) -> float:
+    def lag(self, original: OriginalTracker, inputs: UnitInput) -> float:
         """Return the most seconds of writes that the copy lacks."""
+        now = inputs.now
         age = self.age(now if original.writes_ended_at is None else original.writes_ended_at)
-        return float("inf") if age is None else age
+        lag = float("inf") if age is None else age
+        is_measured = self.taken_at is not None and self.taken_at >= now - inputs.uptime
+        return copy_lists.corrected_lag(inputs, self.copy, lag, is_measured=is_measured)
 
     def step(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
@@ -148,7 +151,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         if source := released_source(inputs, record, copy):
             return self._accept_release(inputs, record, source, copy)
         self._offered_at = None
-        lag = self.lag(original, inputs.now)
+        lag = self.lag(original, inputs)
         is_fresh = lag <= (inputs.settings or Replicate()).max_lag
         is_due = inputs.now >= original.takeover_at(inputs)
         if is_fresh and is_due and _may_take_over(inputs, record, copy):
@@ -215,7 +218,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     def _wait(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> UnitDecision:
-        lag = self.lag(original, inputs.now)
+        lag = self.lag(original, inputs)
         history = record.history
         decision = waiting.wait_for_data(inputs, original, self.copy, lag)
         device = outdated.newer_device(inputs, history)

@@ -208,6 +208,8 @@ class SimDisk(StateStore):
     def _write_state_file(self, name: str, content: bytes) -> None:
         if name == STATE_FILE.name:  # a power cut may interrupt the failover step
             self.write_unsynced(name, content)
+        elif not content:  # a removal needs no space
+            self.content.files.pop(name, None)
         else:
             self.write_synced(name, content)
 

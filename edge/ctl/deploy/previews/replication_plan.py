@@ -14,6 +14,7 @@ from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover.prediction import Prediction
 from edge.documents import Deployment, SiteNetwork
+from edge.health.recovery import LEASE_WAIT
 from edge.model import Workload
 from edge.model.replication import TAILS_FEATURE, VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
@@ -23,6 +24,8 @@ from edge.trust import Ledger, secrets
 from edge.units import format_duration
 
 MAX_SITES_SHOWN = 3
+MIN_BOOT_WAIT = 10.0
+"""Seconds after a boot without a takeover; see `node.replication.waiting.MIN_UPTIME`."""
 NOT_APPROVED = "not approved by an operator"
 TOO_MANY_DIVERGED = "too many diverged volumes"
 NOT_A_BACKUP = (
@@ -72,6 +75,7 @@ def add_replication(
             timeouts = (networks[e.site].failure_timeout for e in primaries if e.site in networks)
             texts = _describe(deployment, workload, settings, max(timeouts, default=0.0))
             lines += (Prediction(f"{workload.name}: {text}") for text in texts)
+            warnings += _rejoin_warnings(workload)
         shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
         warnings += shortages[:MAX_SITES_SHOWN]
         if more := len(shortages[MAX_SITES_SHOWN:]):
@@ -119,19 +123,38 @@ def _describe(
             f" loses about {every} of writes, or more if the copy is behind"
         )
     else:
-        lease = workload.lease if workload.failover == "strict" else 0.0
-        wait = max(settings.failover_after, lease, failure_timeout)
-        recovery = format_duration(wait + max(map(impact.estimate_startup, unit)))
-        yield (
-            f"{copied}; a failover takes about {recovery} and loses up to"
-            f" about {every} of writes ({format_duration(settings.max_lag)} if the copy is behind)"
-        )
+        startup = max(map(impact.estimate_startup, unit))
+        yield f"{copied}; {_describe_failover(workload, settings, failure_timeout, startup)}"
     if workload.failover == "available":
         yield (
             "during a network split both devices may write, and one side's writes end up in a"
             ' diverged volume; failover = "strict" prevents this'
         )
     yield NOT_A_BACKUP
+
+
+def _describe_failover(
+    workload: Workload, settings: Replicate, failure_timeout: float, startup: float
+) -> str:
+    is_strict = workload.failover == "strict"
+    wait = max(settings.failover_after, workload.lease if is_strict else 0.0, failure_timeout)
+    boot_wait = max(wait, LEASE_WAIT if is_strict else MIN_BOOT_WAIT)
+    max_lag = format_duration(settings.max_lag)
+    text = (
+        f"a failover takes about {format_duration(wait + startup)} and loses up to about"
+        f" {format_duration(settings.every)} of writes ({max_lag} if the copy is behind); after a"
+        f" power cut of the whole site, about {format_duration(boot_wait + startup)} after the boot"
+    )
+    return text if is_strict else f"{text}, unless the copy is then older than {max_lag}"
+
+
+def _rejoin_warnings(workload: Workload) -> Iterator[str]:
+    if workload.failover == "available" and workload.rejoin != "keep_longest":
+        yield (
+            f'{workload.name}: with rejoin = "{workload.rejoin}", the end of a network split can'
+            " roll its data back to a device that no client could reach; remove `rejoin` to keep"
+            " the data of the better connected side"
+        )
 
 
 def _devices_by_reason(

@@ -61,6 +61,18 @@ def test_states_the_loss_and_the_recovery_time():
     assert "edgectl volumes backup" in not_a_backup.text
 
 
+def test_states_the_wait_for_rebooted_voters():
+    workload = replicated(failover="strict", replicate=Replicate(failover_after=20))
+    assert "65 s" in preview(workload).prospects[0].text
+
+
+@pytest.mark.parametrize("rejoin", ["keep_original", "keep_taker"])
+def test_warns_of_a_rejoin_that_ignores_the_clients(rejoin):
+    (warning,) = preview(replicated(rejoin=rejoin)).warnings
+    assert rejoin in warning
+    assert not preview(replicated(rejoin=rejoin, failover="strict")).warnings
+
+
 def test_no_recovery_is_promised_without_a_standby():
     result = preview(replicated(), nodes=NODES[:1])
     assert (result.prospects, len(result.warnings)) == ((), 1)

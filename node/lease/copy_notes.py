@@ -1,0 +1,81 @@
+"""The note in which a lease holder tells its voters which copies of its data are current.
+
+Every renewal carries the note, so the holder cannot run on without a majority having the newest
+one. The next holder reads it from the grants of its own majority, and then needs no clock.
+
+A voter without a note proves nothing: it may be new, of an older release, or short of disk space.
+A voter also drops its note when it grants a lease to an older release, which would not update it.
+Unlike the record of a job's run, a note that cannot be saved therefore delays no vote.
+"""
+
+from collections.abc import Collection
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from edge.model.replication import MAX_COPIES
+from edge.names import Counter, Seconds
+
+
+class CurrentCopy(Struct, frozen=True, array_like=True):
+    """A standby whose copy lacks at most ``max_lag``."""
+
+    device: int
+    """A `node.replication.notices.device_hash`."""
+    min_rank: tuple[int, int, int]
+    """A recent `Snapshot.rank` of that copy. A lower one is from a restored disk."""
+
+
+class CopyList(Struct, frozen=True, array_like=True):
+    """What a primary knows about its copies."""
+
+    max_lag: Seconds = 0.0
+    current: Annotated[tuple[CurrentCopy, ...], Meta(max_length=MAX_COPIES)] = ()
+    is_behind: bool = False
+    """Whether all other copies are known to lack more. After a start, their age is unknown."""
+
+
+class CopyNote(Struct, frozen=True, array_like=True):
+    """A `CopyList` as the voters store it."""
+
+    term: Counter = 0
+    serial: Counter = 0
+    voters: Counter = 0
+    """The version of the list of voters. Majorities of different lists need not overlap."""
+    copies: CopyList | None = None
+
+    @property
+    def order(self) -> tuple[int, int]:
+        return self.term, self.serial
+
+
+NO_COPY_NOTE = CopyNote()
+"""Sent by a holder that has nothing to record."""
+
+
+def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote | None:
+    """Return a voter's note after it has granted a request."""
+    if received is None:
+        return None
+    return received if received.order > (stored or NO_COPY_NOTE).order else stored
+
+
+def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
+    """Return the note for a holder's requests: ``own``, unless it is outdated or has been refused.
+
+    ``wanted`` has no serial number yet, and ``returned`` has the notes of the last grants.
+    """
+    others = [each.serial for each in returned if each.term == wanted.term and each != own]
+    is_current = (own.voters, own.copies) == (wanted.voters, wanted.copies)
+    if is_current and own.serial > max(others, default=0):
+        return own
+    return CopyNote(wanted.term, max([own.serial, *others]) + 1, wanted.voters, wanted.copies)
+
+
+def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
+    """Return the last holder's list, or None if these notes of one round do not prove it."""
+    if len(returned) < quorum:
+        return None
+    newest = max(returned, key=lambda each: each.order)
+    is_ambiguous = any(each.order == newest.order and each != newest for each in returned)
+    return None if is_ambiguous or newest.voters != voters else newest.copies

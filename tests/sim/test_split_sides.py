@@ -1,0 +1,119 @@
+"""Which data is in use after a pulled cable or a split, and which device its neighbours follow."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge.sim import network
+from edge.sim.scenario.faults import SimFault
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+from tests.sim.data_helpers import (
+    NODES,
+    SYNC_LAG,
+    database,
+    diverged,
+    fault,
+    missing_rows,
+    rows_on,
+    running,
+    writer,
+)
+
+SLOT = "db/db.1"
+
+
+def site(*injected, devices=2, failover="available", seed=1, **changes):
+    (workload,) = database(failover).workloads
+    deployments = {"db": (replace(workload, **changes),)}
+    scenario = Scenario(
+        seed=seed, sites={"a": devices}, deployments=deployments, duration=300.0, faults=injected
+    )
+    return Simulation(scenario)
+
+
+def unplug(node, until=90.0):
+    return SimFault(kind="unplug", node=node, at=40.0, until=until)
+
+
+def split(node, *also, until=90.0):
+    hosts = [*NODES, network.HUB, network.BROKER, *also]
+    return SimFault(kind="cut", pairs=network.links_of_host(node, hosts), at=40.0, until=until)
+
+
+def successor(simulation):
+    (name,) = set(running(simulation)) - {"n1"}
+    return name
+
+
+def owners(simulation):
+    daemons = (each.daemon for each in simulation.nodes.values() if each.daemon)
+    tables = (each.site.failover.ownership for each in daemons)
+    return {(each.owner_device_id(SLOT), each.current_term(SLOT)) for each in tables}
+
+
+@pytest.mark.parametrize(
+    ("devices", "cut"),
+    [
+        (2, unplug("n1")),
+        (3, unplug("n1")),
+        (3, split("n1")),
+        (2, split("n1", network.GATEWAY)),
+        (2, fault("crash", "n1@40s-90s")),
+        (3, fault("pause", "n1@40s-90s")),
+    ],
+)
+def test_writes_of_the_better_connected_side_stay(devices, cut):
+    simulation = site(cut, devices=devices).run(85.0)
+    taker = successor(simulation)
+    sold = rows_on(simulation, taker)
+    simulation.run(120.0)
+    assert writer(simulation) == taker
+    assert sold <= rows_on(simulation, taker)
+
+
+@pytest.mark.parametrize("rejoin", ["keep_taker", "keep_longest"])
+def test_unplugged_standby_takes_over_nothing(rejoin):
+    simulation = site(unplug("n2"), fault("kill", "n2@45s-50s"), rejoin=rejoin).run(120.0)
+    assert {each.node for each in simulation.container_runs} == {"n1"}
+    assert not diverged(simulation)
+
+
+@pytest.mark.parametrize("cut", [split("n1"), split("n2", network.GATEWAY)])
+def test_original_stays_unless_the_other_side_was_better_connected(cut):
+    simulation = site(cut).run(130.0)
+    assert writer(simulation) == "n1"
+    assert diverged(simulation) == {"n2"}
+
+
+@pytest.mark.long
+def test_keep_original_still_prefers_an_unplugged_original():
+    assert writer(site(unplug("n1"), rejoin="keep_original").run(130.0)) == "n1"
+
+
+def test_directly_cabled_pair_fails_over():
+    simulation = site(fault("kill", "n1@40s"))
+    simulation.network.cable_directly("n1", "n2")
+    assert writer(simulation.run(70.0)) == "n2"
+
+
+@pytest.mark.long
+def test_unplugged_original_yields_to_the_copy_of_a_successor_that_has_died():
+    cut = unplug("n1", until=110.0)
+    taker = successor(site(cut, devices=3).run(85.0))
+    simulation = site(cut, fault("kill", f"{taker}@105s"), devices=3).run(105.0 - SYNC_LAG)
+    sold = rows_on(simulation, taker)
+    simulation.run(170.0)
+    assert sold <= rows_on(simulation, writer(simulation))
+
+
+def test_strict_copy_is_not_promoted_without_its_lease():
+    simulation = site(fault("kill", "n1@47s-90s"), failover="strict").run(140.0)
+    assert not missing_rows(simulation)
+    assert not diverged(simulation)
+
+
+@pytest.mark.parametrize("seed", range(12, 0, -1))
+def test_devices_agree_on_the_lease_holder_and_its_term_after_a_split(seed):
+    cut = split("n1", until=80.0 + 1.3 * seed)
+    simulation = site(cut, devices=3, failover="strict", seed=seed, lease=30.0).run(115.0)
+    assert len(owners(simulation)) == 1
