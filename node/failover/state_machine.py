@@ -567,7 +567,7 @@ class FailoverStateMachine:
         times = [at for at in (*deadlines, *awaited) if at > now]
         if not self._is_synced:
             times.append(now + GOSSIP_PROPAGATION_DELAY / 2)
-        if self._orphans:
+        if self._orphans and not self._is_isolated:
             times.append(now + takeover_order.TAKEOVER_DELAY_PER_RANK / 4)
         return min(times, default=None)
 
