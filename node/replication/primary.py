@@ -219,7 +219,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(record.with_history(replace(record.history, marks=marks)))
 
     def _stop_if_superseded(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
-        device = sides.superseding_device(inputs, self.side(inputs), record.lineage.generation)
+        device = sides.superseding_device(
+            inputs, self.side(inputs), record.lineage.generation, is_boot=self.is_boot_pending
+        )
         if device and inputs.local.is_running:
             return UnitDecision(stop=f"{inputs.name(device)} has newer data")
         return None

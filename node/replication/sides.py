@@ -6,6 +6,7 @@ that counts is the one on which the replicas have spent the most time since the 
 
 from msgspec import Struct, field
 
+from node.failover.boot_wait import BOOT_WAIT
 from node.failover.claims import Side
 from node.replication.inputs import UnitInput
 
@@ -62,17 +63,21 @@ class SideTracker(Struct):
         self._seconds[side] = self._seconds.get(side, 0.0) + seconds
 
 
-def superseding_device(inputs: UnitInput, side: Side, generation: int) -> str:
+def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
     """Return a neighbour for whose newer data a running original must stop, or "".
 
     Failover decides only between replicas that both run. The device that took over may have failed
-    or rebooted since.
+    or rebooted since, and a power cut of the site may bring its predecessor back first. ``is_boot``
+    is whether this original was unused when the daemon started.
     """
     if side in {Side.UNKNOWN, Side.MAJORITY}:
         return ""
     newer = (e for e in inputs.peers if e.is_present and e.notice.generation > generation)
+    has_just_booted = is_boot and inputs.uptime < BOOT_WAIT
     for peer in newer:
-        is_orphan = peer.notice.role == "copy" and inputs.primary is None
-        if is_orphan or (side is Side.UNPLUGGED and peer.notice.role == "primary"):
+        if peer.notice.role == "copy" and inputs.primary is None:
+            return peer.device
+        was_only_faster = has_just_booted and (side < Side.GATEWAY or not peer.notice.is_running)
+        if peer.notice.role == "primary" and (side is Side.UNPLUGGED or was_only_faster):
             return peer.device
     return ""

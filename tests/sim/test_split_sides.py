@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.sim import network
-from edge.sim.scenario.faults import SimFault
+from edge.sim.scenario.faults import SimFault, parse_link_cut
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from tests.sim.data_helpers import (
@@ -102,6 +102,16 @@ def test_unplugged_original_yields_to_the_copy_of_a_successor_that_has_died():
     taker = successor(site(cut, devices=3).run(85.0))
     simulation = site(cut, fault("kill", f"{taker}@105s"), devices=3).run(105.0 - SYNC_LAG)
     sold = rows_on(simulation, taker)
+    simulation.run(170.0)
+    assert sold <= rows_on(simulation, writer(simulation))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_former_primary_that_boots_first_does_not_roll_the_data_back(seed):
+    cuts = (fault("kill", "n1@40s-100s"), fault("kill", "n2@90s-130s"))
+    simulation = site(*cuts, parse_link_cut("hub@30s", NODES), seed=seed).run(125.0)
+    assert writer(simulation) == "n1"
+    sold = rows_on(simulation, "n2")
     simulation.run(170.0)
     assert sold <= rows_on(simulation, writer(simulation))
 
