@@ -119,6 +119,11 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
     problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()
 
+    @property
+    def is_online(self) -> bool:
+        """Like ``reporting``, but neighbours notice a power cut long before the broker does."""
+        return self.reporting and self.state not in {"dead", "revoked"}
+
 
 class Nodes(Struct, frozen=True, kw_only=True):
     """A page of devices, by name."""

@@ -29,7 +29,7 @@ def lab(tmp_path_factory):
         lab.edgectl("node", "approve", *NODES)
         lab.edgectl("node", "label", "n3", "role=witness")
         lab.edgectl("node", "cordon", "n2", "n3")
-        lab.edgectl("secret", "set", "till/password", given="hunter2")
+        lab.edgectl("secret", "set", "till/password", "--from-file", "-", given="hunter2")
         lab.edgectl("deploy", lab.manifest("till", TILL), "--yes")
         lab.edgectl("node", "uncordon", "n2")
         lab.edgectl("secret", "sync")
@@ -57,7 +57,7 @@ def install_new_hardware(lab, node):
     command = ("node", "replace", node, "--old-id", row(lab, node)["id"])
     started = lab.edgectl(*command, "--yes", "--file", f"{node}.toml", "--no-wait")
     new = lab.lab("wipe", node, "--join", f"{node}.toml").strip()
-    assert new in lab.run(node, "edge-node status")
+    labs.wait(lambda: new in lab.run(node, "edge-node status || true"), "its ID on the device")
     print(started.stderr)
     return (*command, "--new-id", new), started.stderr
 
@@ -73,6 +73,7 @@ def wait_for_copy(lab, node):
 
 def test_the_standby_is_replaced_without_stopping_the_replica(lab):
     before = lab.run("n1", "podman ps --format '{{.ID}} {{.StartedAt}}'")
+    wait_for_copy(lab, "n2")
     cut_power(lab, "n2")
     finish, _ = install_new_hardware(lab, "n2")
     print(lab.edgectl(*finish).stderr)

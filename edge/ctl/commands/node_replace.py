@@ -154,7 +154,7 @@ def _require_predecessor(fleet: Fleet, name: str, former: Sequence[EnrolledDevic
 
 def _is_running(fleet: Fleet, device: EnrolledDevice) -> bool:
     rows = (row for row in fleet.snapshot.nodes() if row.id == device.id)
-    return any(row.reporting or row.state in RUNNING_WITHOUT_HUB for row in rows)
+    return any(row.is_online or row.state in RUNNING_WITHOUT_HUB for row in rows)
 
 
 def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) -> bool:

@@ -44,8 +44,7 @@ NextStep = VoterStep | Literal["wait", "confirm-off", "done"]
 
 def held_versions(current: Voters, rows: Iterable[NodeRow]) -> dict[str, int]:
     """Return the ID of each online device → its version of a site's list of voters."""
-    online = (row for row in rows if row.reporting and row.state != "revoked")
-    return {row.id: row.held.get(current.stream, 0) for row in online}
+    return {row.id: row.held.get(current.stream, 0) for row in rows if row.is_online}
 
 
 def is_majority(current: Voters, devices: Collection[str]) -> bool:

@@ -56,8 +56,8 @@ def _best_holder(unit: DataStatus, others: Sequence[NodeRow]) -> tuple[NodeRow, 
         if status.role in {"primary", "copy"} and not status.is_damaged
         if not set(status.slots).isdisjoint(unit.slots)
     )
-    return max(holders, key=lambda e: (e[0].reporting, e[1].role == "primary"), default=None)
+    return max(holders, key=lambda e: (e[0].is_online, e[1].role == "primary"), default=None)
 
 
 def _describe_holder(row: NodeRow) -> str:
-    return row.name if row.reporting else f"{row.name}, which is offline too,"
+    return row.name if row.is_online else f"{row.name}, which is offline too,"

@@ -30,7 +30,9 @@ def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[
     if row.state not in {"ready", "cordoned", "drained"}:
         return f"it is {row.state}" + (f" ({row.trouble})" if row.trouble else "")
     missing = sorted(name for name, version in versions.items() if row.held.get(name, 0) < version)
-    titles = (each.removesuffix(f"/{device}") for each in missing)
+    titles = (
+        "its settings" if e.startswith("node/") else e.removesuffix(f"/{device}") for e in missing
+    )
     return f"it has not received {join_truncated(titles)}" if missing else ""
 
 

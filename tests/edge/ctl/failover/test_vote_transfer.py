@@ -5,7 +5,8 @@ from itertools import combinations
 
 import pytest
 
-from edge.ctl.failover.vote_transfer import VoterStep, VoteTransfer, next_step
+from edge.api.nodes import NodeRow
+from edge.ctl.failover.vote_transfer import VoterStep, VoteTransfer, held_versions, next_step
 from edge.quorum import quorum_size
 from tests.support import builders
 
@@ -30,6 +31,12 @@ def voters(names, version=1):
 def test_next_step(names, held, is_off, expected):
     transfer = VoteTransfer(old=frozenset("o"), new="n", is_old_off=is_off)
     assert next_step(voters(names), transfer, held) == expected
+
+
+def test_a_dead_voter_is_not_online_although_the_broker_has_not_noticed():
+    states = ("ready", "dead", "revoked")
+    rows = [NodeRow(name=e, id=e, site="home", labels={}, state=e, reporting=True) for e in states]
+    assert held_versions(voters(states), rows) == {"ready": 0}
 
 
 def possible_majorities(lists, held):
