@@ -9,6 +9,10 @@ from msgspec import Struct
 
 from edge.model import MIB, Image, Workload
 
+DISK_LOW_FRACTION = 0.1
+DISK_LOW_MAX_BYTES = 1024 * MIB
+DISK_LOW_MIN_BYTES = 160 * MIB
+"""A typical image, plus `DISK_RESERVE`."""
 DISK_FULL_PROBLEM = "disk-full"
 """The kind of the device problem that names what fills a disk."""
 DISK_RESERVE = 64 * MIB
@@ -67,6 +71,11 @@ def disk_shortage_message(space: FreeSpace, image: Image, needed: int) -> str:
         f"{_mib(space.disk_free)} are free and {_mib(DISK_RESERVE)} are reserved; "
         "remove unused images, or use a larger disk"
     )
+
+
+def low_disk_threshold(total: int) -> float:
+    """Return the free bytes below which a disk of this size is low on space."""
+    return max(min(total * DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES), DISK_LOW_MIN_BYTES)
 
 
 def disk_full_warning(free: int, total: int) -> str:

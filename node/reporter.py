@@ -124,7 +124,8 @@ class StatusReporter:
         )
         replication = self._services.replication.loaded
         data = replication.coordinator.statuses() if replication else ()
-        return structs.replace(report, volumes=stored, data=data)
+        tails = replication.coordinator.tail_statuses() if replication else ()
+        return structs.replace(report, volumes=stored, data=data, tails=tails)
 
     def report_volumes(self) -> None:
         """Report the volumes again, because one may have been created or removed."""

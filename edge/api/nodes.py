@@ -13,7 +13,7 @@ from edge.api import doc
 from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus
-from edge.model.replication import CopyStatus, DataStatus
+from edge.model.replication import CopyStatus, DataStatus, TailStatus
 from edge.names import Counter
 
 NODE_STATES = (
@@ -54,6 +54,10 @@ class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
 
 class CopyStatusRow(CopyStatus, frozen=True, forbid_unknown_fields=False):
     """A standby's copy; ``age`` is in seconds, and null until the first sync is complete."""
+
+
+class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
+    """A diverged volume with the last ``lag`` seconds of writes before a takeover."""
 
 
 class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
@@ -115,6 +119,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         tuple[DataStatusRow, ...] | None,
         doc("replicated and moving volumes; null if the device is too old to move any"),
     ] = None
+    tails: Annotated[tuple[TailStatusRow, ...], doc("the newest tails that takeovers left")] = ()
     cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
     problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()

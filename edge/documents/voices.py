@@ -8,7 +8,7 @@ from edge import model
 from edge.documents.base import Document, Id, SecretNames, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
-from edge.model.replication import DataStatus
+from edge.model.replication import REPORTED_TAILS_MAX, DataStatus, TailStatus
 from edge.model.value import INFORMATIONAL
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short
 
@@ -84,6 +84,10 @@ class Report(Document, frozen=True, tag="report"):
     """The running release and the progress of an upgrade; None if the device has no updater."""
     data: Annotated[tuple[DataStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX), Since(10)] = ()
     """The volumes that the device replicates, moves or has a copy of."""
+    tails: Annotated[
+        tuple[TailStatus, ...], Meta(max_length=REPORTED_TAILS_MAX), INFORMATIONAL
+    ] = ()
+    """The newest tails that takeovers have left on the device."""
     missing_rollbacks: Annotated[
         tuple[Name, ...], Meta(max_length=REPORTED_DOCUMENTS_MAX), Since(10)
     ] = ()

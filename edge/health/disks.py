@@ -10,10 +10,6 @@ from edge.health.problems import Kind, Problem, Severity, device_subject
 from edge.health.rows import FleetRows
 from edge.units import MIB
 
-DISK_LOW_FRACTION = 0.1
-DISK_LOW_MAX_BYTES = 1024 * MIB
-DISK_LOW_MIN_BYTES = 160 * MIB
-"""A typical image, plus the 64 MiB that `edge.disk_space` reserves."""
 HYSTERESIS = 1.5
 """An alert about low space ends when free space reaches this multiple of the threshold."""
 
@@ -47,7 +43,7 @@ def _measured_problem(row: NodeRow) -> Problem | None:
 
 def low_disk_severity(free: int, total: int) -> Severity | None:
     """Return None if a disk has enough space, or if its size is unknown (0)."""
-    threshold = max(min(total * DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES), DISK_LOW_MIN_BYTES)
+    threshold = disk_space.low_disk_threshold(total)
     if not total or free >= threshold * HYSTERESIS:
         return None
     return "warning" if free < threshold else "uncertain"

@@ -1,16 +1,18 @@
 """Data that was left behind, has diverged or vanished, is not copied, or could not move."""
 
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 
 from edge import replicated_data
 from edge.api.nodes import NodeRow
-from edge.health.problems import Kind, Problem, deployment_subject, device_subject
+from edge.health.problems import Kind, Problem, Severity, deployment_subject, device_subject
 from edge.health.rows import FleetRows
-from edge.model.replication import TAILS_FEATURE
+from edge.model.replication import TAILS_FEATURE, DataStatus, TailStatus
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
 from edge.replicated_data import DeviceData, ReplicatedUnit
 from edge.text_utils import join_truncated
+from edge.units import format_duration
 
 MAX_NAMED_VOLUMES = 3  # in one message
 BLOCKED_ADVICE = "upgrade the site's devices, or remove diverged versions; see `edgectl volumes`"
@@ -18,6 +20,7 @@ BLOCKED_ADVICE = "upgrade the site's devices, or remove diverged versions; see `
 
 def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
     yield from _vanished_volumes(rows)
+    yield from _stale_originals(rows)
     for volume in rows.left_behind:
         device = rows.devices.get(volume.node)
         subject = deployment_subject(volume.slot, device.site if device else "")
@@ -56,13 +59,20 @@ def _vanished_volumes(rows: FleetRows) -> Iterator[Problem]:
 def check_diverged(rows: FleetRows) -> Iterator[Problem]:
     """Yield the versions that devices kept when another became the original, unless mounted."""
     for device in rows.devices.values():
-        for stored in device.volumes or ():
+        yield from _tails(rows, device)
+        for stored in (each for each in device.volumes or () if each.divergence != "tail"):
             deployment = rows.effective.get(stored.deployment)
             if deployment is None or not data_moves.is_diverged_volume(stored.volume):
                 continue
             if volumes.workloads_owning_volume(deployment.workloads, stored.volume):
                 continue
             name = f"{stored.deployment}/{stored.volume}@{device.name}"
+            if stored.divergence == "replaced":
+                summary = f"volume {name} has the data from before a promotion or a restore"
+                advice = f"once you no longer need it: edgectl volumes remove {name}"
+                subject = deployment_subject(name, device.site)
+                yield Problem(Kind.VOLUME_REPLACED, subject, "notice", summary, advice)
+                continue
             origin = data_moves.original_volume_name(stored.volume, deployment.workloads)
             summary = (
                 f"volume {name} has diverged: it may have writes that the running replica lacks"
@@ -79,6 +89,75 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
                 summary,
                 replicated.version_advice(f"{stored.deployment}/{origin}@{device.name}"),
             )
+
+
+def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
+    """Yield a device's newest tails. Each notifies once, and is over when a copy is current."""
+    for tail in device.tails:
+        if (deployment := rows.effective.get(tail.deployment)) is None:
+            continue
+        name = f"{tail.deployment}/{tail.volume}@{device.name}"
+        origin = data_moves.original_volume_name(tail.volume, deployment.workloads)
+        summary = f"a failover of {tail.deployment} lost {_describe_loss(tail, rows.now)}"
+        if tail.is_removed:
+            summary += f"; they were in volume {name}, which was removed for lack of space"
+            advice = f"to keep such writes for longer, free disk space on {device.name}"
+        else:
+            summary += f"; they are in volume {name} until its device needs the space"
+            advice = f"edgectl volumes backup {name} {tail.volume}.tar"
+        is_over = not _lacks_current_copy(rows, device.site, tail.deployment, origin)
+        severity: Severity = "uncertain" if is_over else "notice"
+        subject = deployment_subject(name, device.site)
+        yield Problem(Kind.VOLUME_TAIL, subject, severity, summary, advice, code=tail.id)
+
+
+def _describe_loss(tail: TailStatus, now: float) -> str:
+    text = f"the writes of at most {format_duration(tail.lag)} before contact was lost"
+    if not 0 < tail.since <= now:
+        return text
+    return f"{text} (those after {datetime.fromtimestamp(tail.since, UTC):%Y-%m-%d %H:%M:%S} UTC)"
+
+
+def _lacks_current_copy(rows: FleetRows, site: str, deployment: str, volume: str) -> bool:
+    if not replicated_data.uses_replication([rows.effective[deployment]]):
+        return False
+    online = (each for each in rows.devices_by_site.get(site, ()) if each.reporting)
+    reported = (status for device in online for status in device.data or ())
+    originals = [
+        e for e in reported if e.role == "primary" and deployment_of(e.slots[0]) == deployment
+    ]
+    own = [each for each in originals if volume in each.volumes] or originals
+    return not any(copy.age is not None and not e.is_behind for e in own for copy in e.copies)
+
+
+def _stale_originals(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the originals that started without a device whose last report has later writes."""
+    for site, devices in rows.devices_by_site.items():
+        reports = [(device, status) for device in devices for status in device.data or ()]
+        for device, status in reports:
+            if not (status.role == "primary" and status.lineage and device.reporting):
+                continue
+            newer = [e.name for e, data in reports if not e.reporting and _is_ahead(data, status)]
+            if newer:
+                volume = f"{deployment_of(status.slots[0])}/{min(status.volumes)}"
+                summary = (
+                    f"{device.name} runs with outdated data in {volume}, as after a restore of its"
+                    f" disk: {newer[0]} has later writes, and is offline"
+                )
+                advice = f"bring {newer[0]} online, then compare the versions in `edgectl volumes`"
+                subject = deployment_subject(f"{volume}@{device.name}", site)
+                yield Problem(Kind.VOLUME_STALE, subject, "error", summary, advice)
+
+
+def _is_ahead(other: DataStatus, original: DataStatus) -> bool:
+    is_related = deployment_of(other.slots[0]) == deployment_of(original.slots[0])
+    if not is_related or {*other.volumes}.isdisjoint(original.volumes):
+        return False
+    generation = max(other.generation, other.lineage_generation)
+    if generation != original.lineage_generation or other.role != "copy":
+        return generation > original.lineage_generation
+    known = dict(sorted(original.lineage))
+    return any(sync > known.get(epoch, -1) for epoch, sync in other.lineage)
 
 
 def _is_at_standby_limit(device: NodeRow, deployment: str, names: Iterable[str]) -> bool:

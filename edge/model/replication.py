@@ -17,6 +17,7 @@ TAILS_FEATURE = "volume-tails"
 MIN_SYNC_INTERVAL = 10.0
 MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2
+REPORTED_TAILS_MAX = 16
 
 MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
 """The step of a planned move. The target reports ``starting``, and the source all others."""
@@ -34,6 +35,26 @@ class Replicate(Value, frozen=True):
     """Seconds for which a standby waits for a lost device, because a takeover loses data."""
     max_lag: Annotated[float, Meta(ge=MIN_SYNC_INTERVAL, le=365 * 86_400)] = 600.0
     """A copy that lacks more seconds than this starts only if an operator promotes it."""
+
+    @property
+    def lag_limit(self) -> float:
+        """Return the age from which a copy is behind. A sync takes time too."""
+        return max(self.max_lag, 1.5 * self.every)
+
+
+class TailStatus(Value, frozen=True):
+    """The writes that an automatic takeover lost, which the former primary has set aside."""
+
+    id: Short
+    deployment: Name
+    volume: Name
+    """The first of its diverged volumes."""
+    lag: Counter = 0
+    """The most seconds of writes that were lost, until the successor lost contact."""
+    since: Counter = 0
+    """The time of the last change that the successor had, by its clock; 0 if unknown."""
+    is_removed: bool = False
+    """Whether the device has removed it for lack of space."""
 
 
 class CopyStatus(Value, frozen=True):
@@ -94,6 +115,12 @@ class DataStatus(Value, frozen=True):
     """For the original: the last revision before which a sync was marked as a restore point."""
     marked_lag: Seconds | None = None
     """That sync's age at the update: 0 if made for it, None if unknown or there is no copy."""
+    lineage: Annotated[tuple[tuple[Counter, Counter], ...], Meta(max_length=64)] = ()
+    """Hashes of epochs, each with its last sync that the data contains. A copy reports its own.
+
+    An original reports all, but only while it runs without an answer from some neighbour.
+    """
+    lineage_generation: Counter = 0
 
     @property
     def rank(self) -> tuple[int, int]:

@@ -117,6 +117,8 @@ class VolumeStatus(Value, frozen=True):
     """The term of ``slot`` in which the volume was created; 0 if unknown."""
     since_term: Counter = 0
     """The term in which ``slot`` last came to this device; 0 if unknown."""
+    divergence: Short = ""
+    """For a diverged volume: ``tail``, ``replaced`` by an operator, or "" for a fork."""
 
 
 class Facts(Value, frozen=True):

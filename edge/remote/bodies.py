@@ -186,6 +186,8 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """Why the data was set aside."""
     is_partial: bool = False
     """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
+    divergence: Short = ""
+    """As in `VolumeStatus`."""
     set_aside_at: float = 0.0
     modified_at: float = 0.0
     """The newest modification time of its files; 0 if they were not measured."""

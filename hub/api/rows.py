@@ -27,6 +27,7 @@ from edge.api.nodes import (
     NodeRow,
     Nodes,
     ReplicaRow,
+    TailStatusRow,
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
@@ -139,6 +140,7 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         volumes=_volumes(device),
         features=device.features,
         data=_data_rows(device.data),
+        tails=_tails(device),
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
     )
 
@@ -157,6 +159,11 @@ def _data_rows(data: tuple[DataStatus, ...] | None) -> tuple[DataStatusRow, ...]
     if not data:
         return None if data is None else ()
     return convert(to_builtins(data), tuple[DataStatusRow, ...])
+
+
+def _tails(device: DeviceStatus) -> tuple[TailStatusRow, ...]:
+    tails = device.latest.report.tails if device.latest else ()
+    return tuple(TailStatusRow(**structs.asdict(each)) for each in tails)
 
 
 def _volumes(device: DeviceStatus) -> tuple[VolumeStatusRow, ...] | None:

@@ -10,6 +10,17 @@ from edge import decoding
 LABEL = "tutti.set-aside"
 
 
+class Tail(Struct, frozen=True):
+    """Describes data that has only the writes which an automatic takeover may lose."""
+
+    id: str
+    number: int
+    """Counts the device's tails."""
+    lag: int
+    """With ``since``: as in `edge.model.replication.TailStatus`."""
+    since: int
+
+
 class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The origin of a diverged volume."""
 
@@ -27,6 +38,9 @@ class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
     slot: str = ""
     path: str = ""
     revision: int = 0
+    tail: Tail | None = None
+    is_replaced: bool = False
+    """Whether an operator replaced this data. If not, and without ``tail``, it is a fork."""
 
     @property
     def labels(self) -> dict[str, str]:

@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 
 from edge import names
+from node.containers import set_aside
 from node.containers.container_spec import (
     REPLICA_ID_LABEL,
     REVISION_LABEL,
@@ -24,6 +25,7 @@ from node.containers.container_spec import (
     volume_name,
 )
 from node.containers.replica import Replica
+from node.containers.set_aside import Tail
 
 NAME_LABEL = f"{TUTTI_PREFIX}.volume"
 MOUNT_PATH_LABEL = f"{TUTTI_PREFIX}.path"
@@ -48,6 +50,14 @@ class StoredVolume(Struct, frozen=True):
     """The anonymous Podman volume that holds the data, if an older release created it, or ""."""
     seed: str = ""
     """The digest of the seed that the volume was filled from, or ""."""
+    tail: Tail | None = None
+    is_replaced: bool = False
+    """With ``tail``: as in `set_aside.SetAside`."""
+
+    @property
+    def divergence(self) -> str:
+        """Return the value for `VolumeStatus.divergence`."""
+        return "tail" if self.tail else "replaced" if self.is_replaced else ""
 
     @property
     def podman_volume_name(self) -> str:
@@ -140,8 +150,7 @@ class VolumeListing:
             prefix, _, rest = name.partition("-")
             deployment, _, volume = rest.partition("_")
             if prefix == TUTTI_PREFIX and names.is_name(deployment) and names.is_name(volume):
-                seed = (self.podman[name].labels or {}).get(SEED_LABEL, "").partition(":")[0]
-                volumes.append(StoredVolume(deployment, volume, seed=seed))
+                volumes.append(named_volume(deployment, volume, self.podman[name].labels or {}))
         return tuple(sorted(volumes, key=lambda each: (each.deployment, each.volume)))
 
     def seed_markers(self) -> list[str]:
@@ -187,6 +196,18 @@ class VolumeListing:
         return ImageVolume(
             slot=slot, path=path, name=name, data=data, generation=generation, revision=revision
         )
+
+
+def named_volume(deployment: str, volume: str, labels: Mapping[str, str]) -> StoredVolume:
+    """Describe a volume that belongs to no image's `VOLUME` path."""
+    origin = set_aside.read_label(labels)
+    return StoredVolume(
+        deployment,
+        volume,
+        seed=labels.get(SEED_LABEL, "").partition(":")[0],
+        tail=origin.tail if origin else None,
+        is_replaced=origin is not None and origin.is_replaced,
+    )
 
 
 def choose_image_volume(

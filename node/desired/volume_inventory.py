@@ -15,7 +15,7 @@ from edge.documents.voices import REPORTED_VOLUMES_MAX
 from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
-from edge.placement import volumes
+from edge.placement import data_moves, volumes
 from edge.units import HOUR
 from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
@@ -27,6 +27,8 @@ VOLUME_TERMS_FILE = StateFile("volume-terms.json", volume_terms.History, on_dama
 """A file of its own, because release 0.3.0 rejects unknown fields in the other."""
 LIST_TIMEOUT = 5.0
 """Seconds to wait for Podman to list the volumes; the status report waits meanwhile."""
+REPORTED_TAIL_VOLUMES_MAX = 64
+"""Only the newest are reported; `edgectl volumes` asks the device, and lists all."""
 MAX_INVENTORY_AGE = HOUR
 """Seconds for which the volume list is cached, so a manual removal is noticed by then."""
 
@@ -42,7 +44,7 @@ def volume_statuses(
     users = {(each.deployment, each.volume): each.slot for each in before}
     assigned = sorted(slots)
     result = []
-    for volume in stored:
+    for volume in sorted(stored, key=lambda each: -each.tail.number if each.tail else 0):
         deployment = deployments.get(volume.deployment)
         workloads = deployment.workloads if deployment else ()
         owners = volumes.workloads_owning_volume(workloads, volume.volume)
@@ -60,16 +62,26 @@ def volume_statuses(
                 from_image=bool(volume.slot) and not owners,
                 replaced=bool(siblings) and not is_mounted and not owners,
                 seed=volume.seed,
+                # A tail that a replica has used may have any writes.
+                divergence="" if volume.tail and (using or last) else volume.divergence,
             )
         )
     # If they do not all fit, those of deleted deployments matter least.
-    result.sort(key=lambda each: each.deployment not in deployments)
-    return tuple(result[:REPORTED_VOLUMES_MAX])
+    result.sort(
+        key=lambda each: (each.deployment not in deployments, _is_set_aside(each), each.divergence)
+    )
+    others = [each for each in result if each.divergence != "tail"]
+    tails = [each for each in result if each.divergence == "tail"]
+    return (*others, *tails[:REPORTED_TAIL_VOLUMES_MAX])[:REPORTED_VOLUMES_MAX]
 
 
-def _without_seeds(statuses: Iterable[VolumeStatus]) -> list[VolumeStatus]:
-    """Return statuses for the file, which release 0.2.0 could not read with `VolumeStatus.seed`."""
-    return [msgspec.structs.replace(each, seed="") for each in statuses]
+def _is_set_aside(status: VolumeStatus) -> bool:
+    return data_moves.is_diverged_volume(status.volume) and not status.slot
+
+
+def _stored_form(statuses: Iterable[VolumeStatus]) -> list[VolumeStatus]:
+    """Return statuses for the file, without the fields that earlier releases would reject."""
+    return [msgspec.structs.replace(each, seed="", divergence="") for each in statuses]
 
 
 class VolumeInventory:
@@ -143,8 +155,8 @@ class VolumeInventory:
         for volume in before or ():
             if (volume.deployment, volume.volume) not in existing:
                 self._on_removed(volume)
-        if _without_seeds(self._known) != _without_seeds(before or ()):
+        if _stored_form(self._known) != _stored_form(before or ()):
             with suppress(StoreError):  # a full disk must not stop reports
-                saved = tuple(_without_seeds(self._known))
+                saved = tuple(_stored_form(self._known))
                 await asyncio.to_thread(self._folder.save, VOLUME_USAGE_FILE, saved)
         return self._known

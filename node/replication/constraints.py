@@ -98,6 +98,8 @@ def next_step_at(
             times.append(now + MOVE_POLL_INTERVAL)
         elif is_idle and decision.wake_at is not None:
             times.append(max(decision.wake_at, now + MOVE_POLL_INTERVAL))
+        if isinstance(machine.state, PrimaryRules) and machine.state.forks.wake_at is not None:
+            times.append(max(machine.state.forks.wake_at, now + MOVE_POLL_INTERVAL))
         if decision.is_timed or decision.allowed_revision is not None:
             times.append(now + POLL_INTERVAL)
     return min(times, default=None)

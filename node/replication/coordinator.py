@@ -1,6 +1,7 @@
 """Runs every unit's state machine within the failover loop: decide, save, and only then act."""
 
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from random import Random
 from typing import Protocol
 
@@ -9,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.errors import ConfigError, StoreError, TemporaryError
 from edge.model import ReplicaStatus
-from edge.model.replication import DataStatus
+from edge.model.replication import DataStatus, TailStatus
 from edge.names import Slot
 from edge.remote.bodies import PromoteVolumeRequest
 from node.containers.stored_volumes import StoredVolume, is_image_volume_of_replica
@@ -26,6 +27,7 @@ from node.replication import (
     record_files,
     reporting,
     site_units,
+    tails,
     units,
 )
 from node.replication.constraints import DecidedUnit
@@ -48,6 +50,7 @@ from node.replication.records import UnitRecord
 from node.replication.regrouping import Regroup
 from node.replication.site_units import SiteUnits
 from node.replication.standby import StandbyRules
+from node.replication.tails import TailLog
 from node.replication.units import UnitSpec
 from node.replication.waiting import DAMAGED, OriginalTracker
 
@@ -82,6 +85,7 @@ class DataCoordinator(Struct, kw_only=True):
     """The last input of each unit, by its ID."""
     reserved: set[str] = field(default_factory=set)
     """The units that accept no sync, because an operator's command waits for them."""
+    tail_log: TailLog = TailLog()
     _site: SiteObservation | None = None
     _units: SiteUnits = field(default_factory=SiteUnits)
     _regrouping: frozenset[str] = frozenset()
@@ -100,12 +104,19 @@ class DataCoordinator(Struct, kw_only=True):
             # The neighbours' notices still keep this device from starting with old data.
             self.loop.agent.emit_event("damaged", REPLICATION_FILE_NAME, str(error))
         self.records = {each.unit.id: each for each in stored}
+        self.tail_log = self.loop.store.disk.load(record_files.TAILS_FILE) or TailLog()
 
     @property
     def is_started(self) -> bool:
         """Return whether the device's containers and volumes are known."""
         site = self._site
         return site is not None and site.stored is not None and site.agent.observed.is_complete
+
+    @property
+    def has_tails(self) -> bool:
+        """Return whether the device has a tail, or has not listed its volumes yet."""
+        stored = self._site.stored if self._site else None
+        return stored is None or any(each.tail for each in stored)
 
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
         """Decide about all units, and return the failover input that follows from that."""
@@ -123,6 +134,7 @@ class DataCoordinator(Struct, kw_only=True):
         )
         if self._is_unsaved:
             self._write((), ())
+        self.save_tail_log(self.tail_log.with_tails(tails.find_tails(site.stored or ())))
         self._find_units(site)
         specs = self._units.specs
         for name in self.machines.keys() - specs.keys():
@@ -265,6 +277,16 @@ class DataCoordinator(Struct, kw_only=True):
         )
         return tuple(filter(None, statuses))
 
+    def tail_statuses(self) -> tuple[TailStatus, ...]:
+        """Return the newest tails for the status report."""
+        return self.tail_log.statuses(self._site.stored if self._site else None)
+
+    def save_tail_log(self, log: TailLog) -> None:
+        self.tail_log = log
+        if log.entries:
+            with suppress(StoreError):  # the next step tries again
+                self.loop.store.disk.save_if_changed(record_files.TAILS_FILE, log)
+
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         """Add to each replica's status why its data is behind or has not moved."""
         notes = {slot: each.note for each in self.statuses() for slot in each.slots}
@@ -356,6 +378,7 @@ class DataCoordinator(Struct, kw_only=True):
             newest=self._newest_revision(unit.deployment),
             local_original=self._verified_original(unit) if spec.is_detached else None,
             new_epoch=self._new_epoch(),
+            next_tail=self.tail_log.last_number + 1,
         )
         return self.inputs[unit.id]
 
@@ -417,7 +440,7 @@ class DataCoordinator(Struct, kw_only=True):
         if not self._write([unit.id], [change.record] if change.record else []):
             return False
         if change.event:
-            cause = "" if change.lag is None else f"lag {change.lag:.1f}"
+            cause = change.cause if change.lag is None else f"lag {change.lag:.1f}"
             self._emit_event(unit, change.event, cause)
         return True
 
@@ -468,10 +491,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _request_report(self, now: float) -> None:
         statuses = self.statuses()
-        essence = [
-            replace(each, copies=tuple(replace(e, age=e.age and 1.0) for e in each.copies))
-            for each in statuses
-        ]
+        essence = [*map(reporting.without_progress, statuses), *self.tail_statuses()]
         is_due = (
             any(each.copies for each in statuses) and now >= self._reported[1] + self.report_every
         )

@@ -161,6 +161,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     has_hub: bool = False
     new_epoch: int = 0
     """A random number, for an epoch that may begin in this step."""
+    next_tail: int = 1
+    """The number of a tail that this step may set aside."""
 
     def name(self, device: str) -> str:
         return self.names.get(device, device)
@@ -230,6 +232,8 @@ class RecordChange(Struct, frozen=True):
     event: str = ""
     lag: float | None = None
     """For a takeover: the most seconds of writes that the copy lacks."""
+    cause: str = ""
+    """For the event of data that is given up: how it was classified."""
 
 
 class UnitDecision(Struct, frozen=True, kw_only=True):

@@ -5,6 +5,7 @@ at each start of its daemon. So two starts from one disk image never share an ep
 numbered within an epoch. Data descends from a copy if all of that copy was in the data's own past.
 """
 
+from binascii import crc32
 from collections.abc import Container, Iterable
 from typing import Annotated
 
@@ -25,6 +26,23 @@ class Position(Struct, frozen=True, array_like=True):
 
     epoch: EpochId = 0
     sync: Counter = 0
+
+
+class Takeover(Struct, frozen=True, array_like=True):
+    """The snapshot from which a device started in place of another primary."""
+
+    epoch: Counter
+    """Its `epoch_hash`."""
+    sync: Counter = 0
+    """0 if an operator replaced the data of that epoch with another version."""
+    lag: Counter | None = None
+    """The most seconds of writes that were lost; None if an operator promoted the copy."""
+    taken_at: Counter = 0
+
+
+def epoch_hash(generation: int, epoch: int) -> int:
+    """Return a short form of an epoch in one generation, for gossip and reports."""
+    return crc32(f"{generation} {epoch}".encode())
 
 
 class Lineage(Struct, frozen=True, kw_only=True):
@@ -59,6 +77,11 @@ class Lineage(Struct, frozen=True, kw_only=True):
         epochs = [*(each.epoch for each in self.ancestors), self.epoch]
         past = (*self.ancestors[: epochs.index(sent.epoch)], sent) if sent.epoch in epochs else ()
         return replace(self, epoch=epoch, ancestors=_trim(past, in_use))
+
+    def rewind(self, epoch: int) -> "Lineage":
+        """Return the lineage of this epoch, or of one of its ancestors."""
+        epochs = [*(each.epoch for each in self.ancestors), self.epoch]
+        return replace(self, epoch=epoch, ancestors=self.ancestors[: epochs.index(epoch)])
 
     def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
         """Return this lineage with the past of another one, up to that one's snapshot ``sync``."""

@@ -12,15 +12,14 @@ from typing import assert_never
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from node.replication import outdated, standby, states, transitions
+from node.replication import divergence, outdated, standby, states, transitions
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.models import Snapshot
 from node.replication.orders import (
-    GatherOrder,
+    CompareOrder,
     Order,
     OrderResult,
     ReceiveOrder,
-    RoleOrder,
     SendOrder,
     SyncOffer,
 )
@@ -93,6 +92,8 @@ class UnitMachine(Struct, kw_only=True):
                 result = state.step(inputs, record, self.original)
                 if isinstance(result, RecordChange) and self.order is not None:
                     return replace(self.decision, order=None)
+                if isinstance(result, RecordChange):
+                    result = divergence.note_standby_change(inputs, record, result)
                 return self._with_retry(inputs, result)
             case Transition():
                 has_failed = bool(self.problem)
@@ -188,17 +189,14 @@ class UnitMachine(Struct, kw_only=True):
         if isinstance(order, SendOrder):
             if result.problem and order.peer not in inputs.reachable:
                 result = replace(result, problem=UNREACHABLE, is_remote=True)
-        elif not isinstance(order, ReceiveOrder):
+        elif not isinstance(order, ReceiveOrder | CompareOrder):
             self.problem = result.problem
             self._retry_at = inputs.now + RETRY_DELAY
         match state := self.state:
             case PrimaryRules() | StandbyRules():
                 state.finish(inputs, order, result)
             case Transition():
-                if isinstance(order, GatherOrder):
-                    state.is_gathered = not result.problem
-                elif isinstance(order, RoleOrder):
-                    state.is_done = not result.problem
+                state.finish(order, result)
             case NoData() | Released():
                 pass
             case _:
@@ -219,4 +217,5 @@ class UnitMachine(Struct, kw_only=True):
             return standby.accept_sync(None, sender, offer)
         if self.order or not isinstance(state, StandbyRules) or not state.is_ready:
             return self.problem or "is busy with its copy"
-        return state.admit(inputs, sender, offer)
+        answer = state.admit(inputs, sender, offer)
+        return answer if isinstance(answer, str) else divergence.note_offer(answer, offer)

@@ -11,10 +11,12 @@ from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from edge import decoding
 from edge.names import Counter
-from node.replication.lineage import Position
+from netmesh.wire import GOSSIP_BODY_MAX
+from node.replication.lineage import Position, Takeover
 from node.replication.models import Unit
 
 NOTICE_KEY_PREFIX, DETAILS_KEY_PREFIX = "data:", "data-details:"
@@ -90,6 +92,8 @@ class NoticeDetails(Struct, frozen=True, array_like=True):
     superseded: Annotated[tuple[int, ...], Meta(max_length=MAX_VERDICTS)] = ()
     """The `position_hash` of copies from which the original descends."""
     diverged: Annotated[tuple[int, ...], Meta(max_length=MAX_VERDICTS)] = ()
+    takeovers: tuple[Takeover, ...] = ()
+    """From a primary: as many of its data's last takeovers as fit."""
 
     def select(self, deployment: str, volumes: Iterable[str]) -> frozenset[str]:
         """Return those of a deployment's volumes that the notice is about."""
@@ -130,6 +134,8 @@ def volume_hashes(unit: Unit) -> tuple[int, ...]:
 
 
 def encode_entries(unit: Unit, notice: Notice, details: NoticeDetails) -> dict[str, bytes]:
+    while details.takeovers and len(msgspec.msgpack.encode(details)) > GOSSIP_BODY_MAX:
+        details = replace(details, takeovers=details.takeovers[1:])
     return {
         DETAILS_KEY_PREFIX + unit.key: msgspec.msgpack.encode(details),
         NOTICE_KEY_PREFIX + unit.key: msgspec.msgpack.encode(notice),

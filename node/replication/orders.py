@@ -3,11 +3,11 @@
 All orders can be repeated after a failure or a power cut.
 """
 
-from typing import Protocol
+from typing import Annotated, Protocol
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
-from node.replication.lineage import Position
+from node.replication.lineage import Position, Takeover
 from node.replication.models import Snapshot, SyncMode, Unit
 from node.replication.records import Cause, Regrouping, Replacement
 
@@ -25,6 +25,7 @@ class SyncOffer(Struct, frozen=True, kw_only=True):
     """Whether there is time to prepare the receiver's restore points for its promotion."""
     follows_volumes: bool = False
     """Whether the sender keeps one history across edits of the manifest; 0.3.0 does not."""
+    takeovers: Annotated[tuple[Takeover, ...], Meta(max_length=32)] = ()
 
 
 class SendOrder(Struct, frozen=True, kw_only=True):
@@ -69,6 +70,13 @@ class DiskCheck(Struct, frozen=True, kw_only=True):
     """What the new marker contains; None if it cannot be created."""
     emptied: tuple[str, ...] = ()
     """After a boot: the volumes that had files, and have none now."""
+
+
+class CompareOrder(Struct, frozen=True):
+    """Compare the stopped original with a sync. If they are equal, the result has the snapshot."""
+
+    snapshot: Snapshot
+    marker: str
 
 
 class InspectOrder(Struct, frozen=True):
@@ -120,7 +128,8 @@ class DeleteOrder(Struct, frozen=True):
 
 
 RoleOrder = GatherOrder | PromoteOrder | DemoteOrder | DiscardOrder | DivergeOrder
-Order = SendOrder | ReceiveOrder | CheckOrder | InspectOrder | RoleOrder | DeleteOrder
+LocalOrder = CheckOrder | CompareOrder | InspectOrder | RoleOrder | DeleteOrder
+Order = SendOrder | ReceiveOrder | LocalOrder
 
 
 class OrderResult(Struct, frozen=True, kw_only=True):

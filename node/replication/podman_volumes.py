@@ -158,10 +158,12 @@ class PodmanVolumes:
         )
         return str(reply.json()["Mountpoint"])
 
-    async def create_diverged(self, deployment: str, origin: SetAside) -> tuple[str, str]:
+    async def create_diverged(
+        self, deployment: str, origin: SetAside, skipped: Collection[int] = ()
+    ) -> tuple[str, str]:
         """Create an empty volume for diverged data; return its name and folder."""
         existing = (await self.listing()).podman
-        for number in count(1):
+        for number in (each for each in count(1) if each not in skipped):
             name = data_moves.diverged_volume_name(origin.volume, number)
             podman_name = container_spec.volume_name(deployment, name)
             if (stored := existing.get(podman_name)) is None:
@@ -186,8 +188,19 @@ class PodmanVolumes:
 
     async def remove(self, deployment: str, volume: LocalVolume) -> None:
         """Remove a volume whose data has been moved away."""
+        await self.remove_named(deployment, volume.spec.name)
+
+    async def remove_named(self, deployment: str, name: str) -> None:
+        """Remove a volume with its data. Podman refuses if a container mounts it."""
         self.invalidate()
-        await run_in_thread(self._store.remove, deployment, volume.spec.name)
+        await run_in_thread(self._store.remove, deployment, name)
+
+    async def has_users(self, deployment: str, names: Collection[str]) -> bool:
+        """Return whether any container mounts one of these named volumes."""
+        mounted = [container_spec.volume_name(deployment, each) for each in names]
+        filters = msgspec.json.encode({"volume": mounted}).decode()
+        users = await run_in_thread(self._api.get, "/containers/json", all="true", filters=filters)
+        return bool(users)
 
     async def _refresh_listing(self) -> None:
         with suppress(EdgeError):

@@ -55,7 +55,7 @@ class PointMonitor(Struct):
         with suppress(EdgeError):  # it is repeated
             points = await self.list_points()
             await self._remove_abandoned_exports()
-            if not (points or self.coordinator.records):
+            if not (points or self.coordinator.records or self.coordinator.has_tails):
                 # While this file exists, the daemon loads replication at its start.
                 self.coordinator.loop.store.disk.save(HISTORY_FILE, None)
 

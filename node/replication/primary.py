@@ -14,8 +14,9 @@ from msgspec.structs import replace
 from edge.rollout.health_timer import HealthTimer
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
-from node.replication import outdated, sides, startup
+from node.replication import divergence, outdated, sides, startup
 from node.replication.copy_lists import CopyListWriter
+from node.replication.divergence import ForkDetector
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot, SyncMode
@@ -29,7 +30,7 @@ from node.replication.orders import (
     SendOrder,
     SyncOffer,
 )
-from node.replication.records import History, MoveFailure, UnitRecord
+from node.replication.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
 from node.replication.restore_points import NO_POINT
 from node.replication.sides import SideTracker
 from node.replication.standbys import StandbySchedule
@@ -51,7 +52,6 @@ VERIFY_TIME = 20.0
 CHECK_RETRY_DELAY = 5.0
 CHECK_ATTEMPTS = 4
 MAX_TRACKED_COPIES = 16
-REPLACED = "current until an operator promoted another version"
 
 
 class PrimaryRules(Struct, kw_only=True, tag="primary"):
@@ -69,6 +69,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     """Whether a boot has to be marked, even if the replicas start first."""
     start_condition: UnitDecision | None = None
     """What keeps the replicas from starting, whether or not the record can be saved."""
+    forks: ForkDetector = field(default_factory=ForkDetector)
     _is_cleaned: bool = False
     _check: DiskCheck | None = None
     _check_at: float = 0.0
@@ -105,10 +106,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if not self.has_begun and (inputs.settings or record.history.marker):
             self.is_boot_pending = inputs.is_boot
             if self._check is None or inputs.local.has_volumes is None:
-                return self._check_disk(inputs, record)
+                new = self.forks.observe(inputs, record, self.schedule)
+                return RecordChange(new) if new != record else self._check_disk(inputs, record)
             new = startup.begin_epoch(inputs, record, self._check)
             self._epoch = new.lineage.epoch
         new = _with_news(inputs, self._reserve_numbers(new))
+        new = self.forks.observe(inputs, new, self.schedule)
         self.start_condition = _start_condition(inputs, new)
         if new != record:
             return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
@@ -197,7 +200,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.schedule.forget_copies()
         self._has_run = True
         text = "a volume was deleted, so the standbys keep their copies as diverged"
-        history = replace(record.history, finished=0)
+        history = replace(record.history, finished=0, divergence=UNKNOWN_DIVERGENCE)
         return RecordChange(replace(new, lineage=lineage, history=history), text)
 
     def _update_marks(
@@ -232,9 +235,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         is_outranked = _is_outranked(inputs, record)
         if rival and is_outranked and not rival.notice.is_checking:
             if rival.notice.is_chosen and rival.device in inputs.receivers:
-                return _demote(inputs, record, REPLACED)
+                return divergence.demote_replaced(inputs, record)
             if not is_running:
-                return _demote(inputs, record, _describe_loser(inputs, record, rival.device))
+                return divergence.demote_loser(inputs, record, rival)
         has_newer = inputs.settings and outdated.newer_peers(inputs, record)
         is_disputed = (rival or has_newer) and not (rival and rival.notice.is_running)
         if not (is_running and is_disputed):
@@ -382,6 +385,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             needs_point=history.marks.is_unverified and cause != "request",
             freezes_points=mode == "precopy" and cause != "shutdown",
             follows_volumes=True,
+            takeovers=history.divergence.takeovers,
         )
         verify = mode == "precopy" and self.move is not None and self.move.needs_verification
         return SendOrder(
@@ -438,17 +442,6 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
         return condition.wait if new.history.vanished != old.history.vanished else ""
     is_new = new.history.newer_on and not old.history.newer_on
     return condition.wait if is_new and condition.hold == "restored" else ""
-
-
-def _describe_loser(inputs: UnitInput, record: UnitRecord, winner: str) -> str:
-    reason = f"the original on {inputs.name(inputs.me)} until {inputs.name(winner)} took over"
-    return f"{reason}, after files had vanished" if record.history.vanished else reason
-
-
-def _demote(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:
-    history = History(is_linked=True, cause=inputs.cause(reason))
-    new = UnitRecord(unit=record.unit, role="demoting", history=history)
-    return RecordChange(new, f"the data here is kept as diverged: it was {reason}")
 
 
 def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from edge.errors import ConfigError
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.text_utils import join_truncated
-from node.replication import outdated, primary, standby, waiting
+from node.replication import divergence, outdated, primary, standby, waiting
 from node.replication.inputs import RecordChange, UnitInput
-from node.replication.lineage import Lineage
+from node.replication.lineage import Lineage, Takeover, epoch_hash
 from node.replication.machine import UnitMachine
 from node.replication.models import Snapshot, VolumeSpec
 from node.replication.records import Replacement, UnitRecord
@@ -50,7 +50,7 @@ def choose_copy(
     change = _promote_copy(machine, inputs, request)
     assert change.record is not None  # noqa: S101 - a promotion has one
     history = replace(change.record.history, is_chosen=True)
-    return replace(change, record=change.record.with_history(history))
+    return replace(change, record=_as_replacement(inputs, change.record.with_history(history)))
 
 
 def choose_version(
@@ -84,15 +84,26 @@ def choose_version(
         marks=replace(marks.with_new_series(lineage.epoch), is_unverified=False),
         is_chosen=True,
         is_staged=True,
-        cause=replace(inputs.cause(primary.REPLACED), is_partial=is_partial),
+        cause=replace(inputs.cause(divergence.REPLACED), is_partial=is_partial),
         replacement=Replacement(
             sources={k: v for k, v in sources.items() if k != v and k in names},
             copy=None if is_redundant else copy,
         ),
     )
     snapshot = Snapshot(unit=inputs.unit, volumes=volumes, lineage=lineage, sync=0)
-    new = replace(new, lineage=lineage, snapshot=snapshot, history=history)
+    new = _as_replacement(inputs, replace(new, lineage=lineage, snapshot=snapshot, history=history))
     return RecordChange(new, "an operator promoted another version; the previous one is set aside")
+
+
+def _as_replacement(inputs: UnitInput, new: UnitRecord) -> UnitRecord:
+    """Note which original an operator replaces, so that its copies do not count as forks."""
+    takeovers = new.history.divergence.takeovers
+    if rival := inputs.primary:
+        takeovers += (Takeover(epoch_hash(*rival.notice.rank[:2])),)
+    elif inputs.record and inputs.record.role == "primary":
+        lineage = inputs.record.lineage
+        takeovers += (Takeover(epoch_hash(lineage.generation, lineage.epoch)),)
+    return new.with_divergence(takeovers=takeovers, is_replaced=True)
 
 
 def require_replaceable(inputs: UnitInput) -> None:
@@ -142,6 +153,7 @@ def _promote_copy(
     if copy.is_damaged:
         text = "an operator promoted a damaged copy; files may be missing or changed"
         return RecordChange(promoted, text)
+    promoted = promoted.with_divergence(takeovers=(divergence.describe_takeover(copy),))
     text = "an operator promoted a copy"
     lag = state.lag(machine.original, inputs)
     newer = inputs.name(outdated.newer_device(inputs, record.history))

@@ -1,8 +1,10 @@
-"""Stores the units' records in two files, so that a device can go back to release 0.3.0.
+"""Stores the units' records in three files, so that a device can go back to earlier releases.
 
-That release's file has the records without their `History`, and decides which records exist. The
-other file is written first, and has both the old and the new records in full. A history counts only
+The file of 0.3.0 has the records without their `History`, and decides which records exist. That of
+0.4.0 is written first, and has both the old and the new records in full. A history counts only
 while the rest of its record is unchanged, so 0.3.0 cannot leave a wrong one behind.
+
+The third file has each `Divergence`. That counts only in its epoch, and 0.4.0 begins a new one.
 """
 
 from collections.abc import Collection
@@ -14,12 +16,17 @@ from edge.errors import StoreError
 from edge.units import MIB
 from node.device.state_files import StateFile
 from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, FailoverStore
-from node.replication.records import NO_HISTORY, UnitRecord
+from node.replication.records import NO_HISTORY, UNKNOWN_DIVERGENCE, Divergence, UnitRecord
+from node.replication.tails import TailLog
 
 RECORDS_FILE = StateFile(
     REPLICATION_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=16 * MIB, is_split=True
 )
 HISTORY_FILE = StateFile(HISTORY_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=64 * MIB)
+FORKS_FILE = StateFile(
+    "replication-forks.json", dict[str, Divergence], on_damage="ignore", order="deterministic"
+)
+TAILS_FILE = StateFile("replication-tails.json", TailLog, on_damage="ignore")
 
 
 def read_records(store: FailoverStore) -> list[UnitRecord]:
@@ -31,7 +38,9 @@ def with_histories(store: FailoverStore, records: Collection[UnitRecord]) -> lis
     """Add the stored histories to records; raise `StoreError` if they are damaged."""
     full = store.disk.load(HISTORY_FILE) or []
     by_content = {msgspec.json.encode(_without_history(each)): each for each in full}
-    return [by_content.get(msgspec.json.encode(each), each) for each in records]
+    joined = (by_content.get(msgspec.json.encode(each), each) for each in records)
+    known = store.disk.load(FORKS_FILE) or {}
+    return [_with_divergence(e, known.get(_divergence_key(e), UNKNOWN_DIVERGENCE)) for e in joined]
 
 
 def write_records(
@@ -39,7 +48,9 @@ def write_records(
 ) -> None:
     """Replace the records durably; raise `StoreError` on failure."""
     replaced = [each for each in old if each not in new]
-    store.disk.save(HISTORY_FILE, [*replaced, *new] or None)
+    both = [*replaced, *new]
+    _write_divergences(store, both)
+    store.disk.save(HISTORY_FILE, [_with_divergence(e, UNKNOWN_DIVERGENCE) for e in both] or None)
     plain = [*map(_without_history, new)]
     if not is_stored(store, plain):
         store.disk.save(RECORDS_FILE, plain or None)
@@ -51,6 +62,25 @@ def is_stored(store: FailoverStore, records: Collection[UnitRecord]) -> bool:
         return read_records(store) == [*map(_without_history, records)]
     except StoreError:
         return False
+
+
+def _write_divergences(store: FailoverStore, records: Collection[UnitRecord]) -> None:
+    by_key = {_divergence_key(each): each.history.divergence for each in records}
+    known = {key: each for key, each in by_key.items() if each != UNKNOWN_DIVERGENCE}
+    try:
+        if known or store.disk.exists(FORKS_FILE.name):
+            store.disk.save_if_changed(FORKS_FILE, known)
+    except StoreError:
+        store.disk.save(FORKS_FILE, None)  # an outdated file could pass a fork off as a tail
+        raise
+
+
+def _divergence_key(record: UnitRecord) -> str:
+    return f"{record.unit.key} {record.role} {record.lineage.epoch} {record.history.cause.group}"
+
+
+def _with_divergence(record: UnitRecord, divergence: Divergence) -> UnitRecord:
+    return record.with_history(replace(record.history, divergence=divergence))
 
 
 def _without_history(record: UnitRecord) -> UnitRecord:

@@ -5,7 +5,8 @@ from typing import Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from node.replication.lineage import Lineage, Position
+from node.containers.set_aside import Tail
+from node.replication.lineage import Lineage, Position, Takeover
 from node.replication.models import Marks, Snapshot, Unit
 
 Role = Literal["primary", "released", "copy", "promoting", "demoting", "diverging"]
@@ -28,14 +29,33 @@ class MoveFailure(Struct, frozen=True):
     problem: str
 
 
-class Cause(Struct, frozen=True):
+class Cause(Struct, frozen=True, omit_defaults=True):
     """Why volumes are set aside."""
 
     group: str = ""
     """Identifies the volumes that belong together."""
     reason: str = ""
     is_partial: bool = False
-    """As in `node.containers.set_aside.SetAside`."""
+    """With the fields below: as in `node.containers.set_aside.SetAside`."""
+    tail: Tail | None = None
+    is_replaced: bool = False
+
+
+class Divergence(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The part of a record that release 0.4.0 does not know (`node.replication.divergence`)."""
+
+    is_fork: bool = True
+    """False while an original is known to have no more writes than a takeover may lose."""
+    takeovers: tuple[Takeover, ...] = ()
+    """The last ones in the data's history, the newest last."""
+    common: Snapshot | None = None
+    """In a demotion: the successor's first state, until the volumes have been compared with it."""
+    tail: Tail | None = None
+    is_replaced: bool = False
+    """With ``tail``: what the volumes are that are being set aside."""
+
+
+UNKNOWN_DIVERGENCE = Divergence()
 
 
 class Regrouping(Struct, frozen=True):
@@ -89,6 +109,12 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether the data that is being promoted is in the staging folder instead of the copy's."""
     replacement: Replacement | None = None
     cause: Cause = Cause()
+    divergence: Divergence = UNKNOWN_DIVERGENCE
+
+    @property
+    def classified_cause(self) -> Cause:
+        divergence = self.divergence
+        return replace(self.cause, tail=divergence.tail, is_replaced=divergence.is_replaced)
 
 
 NO_HISTORY = History()
@@ -134,3 +160,7 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_history(self, history: History) -> "UnitRecord":
         return replace(self, history=history)
+
+    def with_divergence(self, **changes: object) -> "UnitRecord":
+        divergence = replace(self.history.divergence, **changes)
+        return self.with_history(replace(self.history, divergence=divergence))

@@ -219,7 +219,8 @@ def _absorb(record: UnitRecord, other: UnitRecord) -> UnitRecord:
     epochs = other.history.copy_epochs | record.history.copy_epochs
     in_use = {other.lineage.epoch, *epochs.values()}
     lineage = record.lineage.join(other.lineage, other.sync, in_use)
-    return replace(record, lineage=lineage, history=replace(record.history, copy_epochs=epochs))
+    joined = replace(record, lineage=lineage, history=replace(record.history, copy_epochs=epochs))
+    return joined.with_divergence(is_fork=True)  # until the next sync
 
 
 def _retire(record: UnitRecord) -> Regroup:

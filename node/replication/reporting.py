@@ -7,7 +7,7 @@ from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus
 from node.replication import notices
 from node.replication.inputs import UnitInput
-from node.replication.lineage import Position
+from node.replication.lineage import Position, epoch_hash
 from node.replication.machine import UnitMachine
 from node.replication.notices import Notice, NoticeDetails, device_hash
 from node.replication.primary import PrimaryRules
@@ -86,6 +86,8 @@ def build_details(machine: UnitMachine, inputs: UnitInput) -> NoticeDetails:
     is_unique = inputs.settings or not inputs.exists
     unit = record.unit if record else inputs.unit
     details = NoticeDetails(notices.volume_hashes(unit) if is_unique else ())
+    if record and record.role in {"primary", "promoting"}:
+        details = replace(details, takeovers=record.history.divergence.takeovers)
     if not (record and isinstance(state, PrimaryRules) and state.has_begun):
         return details
     superseded = set()
@@ -134,9 +136,18 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
     if record and decision.hold:
         status = _with_hold(status, machine, inputs, record)
     elif record:
-        status = _with_copies(status, machine, inputs, record)
+        status = _with_lineage(_with_copies(status, machine, inputs, record), machine, record)
     problems = (failure.problem if failure else "", status.problem)
     return replace(status, problem="; ".join(filter(None, problems))[:MAX_PROBLEM_CHARS])
+
+
+def without_progress(status: DataStatus) -> DataStatus:
+    """Return a status without the values that each sync changes, which need no report."""
+    return replace(
+        status,
+        copies=tuple(replace(each, age=each.age and 1.0) for each in status.copies),
+        lineage=tuple((epoch, 0) for epoch, _ in status.lineage),
+    )
 
 
 def annotate_replica(
@@ -163,6 +174,20 @@ def _with_hold(
         status = replace(status, role="copy", generation=record.lineage.generation, sync=sync)
     name = inputs.name(decision.newer_on)
     return replace(status, hold="outdated", newer_on=name, problem=decision.wait)
+
+
+def _with_lineage(status: DataStatus, machine: UnitMachine, record: UnitRecord) -> DataStatus:
+    """Add what shows the hub that an original lacks the syncs of a standby which is off."""
+    lineage = record.lineage
+    if machine.copy:
+        lineage = machine.copy.lineage
+        positions = [machine.copy.position]
+    elif record.role == "primary" and record.history.unheard:
+        positions = [*lineage.ancestors, Position(lineage.epoch, record.sync)]
+    else:
+        return status
+    hashed = tuple((epoch_hash(lineage.generation, each.epoch), each.sync) for each in positions)
+    return replace(status, lineage=hashed, lineage_generation=lineage.generation)
 
 
 def _with_copies(

@@ -33,6 +33,8 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
     store: Path
     run_job: Callable[[str, Job], Awaitable[object]]
     """Runs a job for one of the store's folders in the replication process; raises if it fails."""
+    skipped: frozenset[int] = frozenset()
+    """The numbers that new diverged volumes must not get."""
 
     async def perform(self, order: orders.RoleOrder) -> list[str]:
         match order:
@@ -54,7 +56,8 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
         notes = []
         if replacement.copy:
             reason = "a copy from before an operator promoted another version"
-            notes = await self._diverge(replacement.copy, Cause(f"{cause.group}-copy", reason))
+            copy_cause = Cause(f"{cause.group}-copy", reason, is_replaced=True)
+            notes = await self._diverge(replacement.copy, copy_cause)
         await self._run(DeleteJob())
         staging = staging_folder(self.unit)
         await self.run_job(staging, MarkJob(None))
@@ -150,8 +153,10 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
                 slot=spec.slot,
                 path=spec.path,
                 revision=spec.revision,
+                tail=cause.tail,
+                is_replaced=cause.is_replaced,
             )
-            name, target = await self.volumes.create_diverged(deployment, origin)
+            name, target = await self.volumes.create_diverged(deployment, origin, self.skipped)
             await self._run(RenameJob(folder, target))
             notes.append(
                 f"the data that volume {spec.name} had here is kept in {deployment}/{name}"

@@ -18,7 +18,7 @@ from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
-from node.replication import orders, podman_volumes, standbys
+from node.replication import orders, podman_volumes, standbys, tails
 from node.replication.coordinator import DataCoordinator
 from node.replication.copy_times import CopyTimes
 from node.replication.engine import jobs
@@ -26,12 +26,13 @@ from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
 from node.replication.link import LinkTracker
 from node.replication.link_probe import LinkProbe
-from node.replication.models import Snapshot, Unit
+from node.replication.models import NO_SPACE, Snapshot, Unit
 from node.replication.orders import DiskCheck, Order, OrderResult, ReceiveOrder, SendOrder
 from node.replication.podman_volumes import LocalVolume, PodmanVolumes
 from node.replication.point_monitor import PointMonitor
 from node.replication.process import ReplicationProcess
 from node.replication.role_changes import RoleChanger
+from node.replication.tail_pruner import TailPruner
 from node.runs import clock
 from node.settings import Settings
 
@@ -76,13 +77,18 @@ class ReplicationService(OptionalService):
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
         )
         self.points = PointMonitor(self.coordinator, self.require, self.spawn)
+        self._pruner = TailPruner(self.coordinator, self.volumes, on_volumes_changed)
 
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         return self.coordinator.annotate(statuses)
 
     def stored_volumes(self) -> tuple[StoredVolume, ...] | None:
         self.points.check_if_due()
-        return self.volumes.stored()
+        stored = self.volumes.stored()
+        if not self._pruner.is_watching and any(each.tail for each in stored or ()):
+            self._pruner.is_watching = True
+            self.spawn(self._pruner.watch())
+        return stored
 
     def start(self, unit: Unit, order: Order) -> None:
         self.spawn(self._run_order(unit, order))
@@ -206,6 +212,8 @@ class ReplicationService(OptionalService):
             for each in self._sockets.pop(unit.id, ()):
                 each.close()
             self.coordinator.finish(unit, result)
+        if _lacks_local_space(result):
+            await self._pruner.make_room_after_failure()
 
     async def _perform(self, unit: Unit, order: Order) -> OrderResult:
         match order:
@@ -213,8 +221,15 @@ class ReplicationService(OptionalService):
                 return await self._send(unit, order)
             case ReceiveOrder():
                 return await self._receive(unit, order)
+            case _:
+                return await self._perform_locally(unit, order)
+
+    async def _perform_locally(self, unit: Unit, order: orders.LocalOrder) -> OrderResult:
+        match order:
             case orders.CheckOrder():
                 return OrderResult(check=await self.check(unit, order))
+            case orders.CompareOrder():
+                return await self._compare(unit, order)
             case orders.InspectOrder(move):
                 if move:
                     await self.require(unit.key, jobs.RegroupJob(move.source, move.unit, move.rest))
@@ -228,13 +243,34 @@ class ReplicationService(OptionalService):
 
     async def _change_role(self, unit: Unit, order: orders.RoleOrder) -> OrderResult:
         store = await self.volumes.store_folder()
-        changer = RoleChanger(unit=unit, volumes=self.volumes, store=store, run_job=self.require)
+        skipped = self.coordinator.tail_log.removed_numbers(unit.deployment)
+        changer = RoleChanger(
+            unit=unit, volumes=self.volumes, store=store, run_job=self.require, skipped=skipped
+        )
+        if isinstance(order, orders.PromoteOrder) and self.coordinator.has_tails:
+            await self._make_room_for_points(unit)
         try:
             notes = await changer.perform(order)
         finally:
             self._on_volumes_changed()
         await self.volumes.listing()  # the next decision must see the new volumes
         return OrderResult(notes=tuple(notes))
+
+    async def _make_room_for_points(self, unit: Unit) -> None:
+        """Free the space for the base that restore points need once their copy is promoted."""
+        with suppress(EdgeError):  # the takeover matters more
+            own = (e for e in await self.points.list_points() if e.deployment == unit.deployment)
+            sizes = {e.volume: e.size for e in own if e.volume in unit.volumes and not e.dropped}
+            await self._pruner.make_room(tails.MIN_FREE.size + tails.HEADROOM + sum(sizes.values()))
+
+    async def _compare(self, unit: Unit, order: orders.CompareOrder) -> OrderResult:
+        local = podman_volumes.unit_volumes(await self.volumes.listing(), unit)
+        folders = {name: each.folder for name, each in local.items()}
+        job = jobs.CompareJob(folders, order.marker, order.snapshot.position)
+        if not (await self.require(unit.key, job)).is_unchanged:
+            return OrderResult()
+        specs = tuple(each.spec for each in local.values())
+        return OrderResult(snapshot=replace(order.snapshot, volumes=specs))
 
     async def _local_volumes(self, unit: Unit) -> dict[str, LocalVolume]:
         containers = [each for each in self._agent.observed.containers if each.slot in unit.slots]
@@ -330,7 +366,10 @@ class ReplicationService(OptionalService):
         if result.snapshot and result.taken_at is not None:
             self._save_time(unit, result.snapshot, result.taken_at)
         return OrderResult(
-            problem=result.problem, snapshot=result.snapshot, taken_at=result.taken_at
+            problem=result.problem,
+            is_remote=result.is_remote,
+            snapshot=result.snapshot,
+            taken_at=result.taken_at,
         )
 
     def _save_time(self, unit: Unit, copy: Snapshot, taken_at: float) -> None:
@@ -385,6 +424,12 @@ class ReplicationService(OptionalService):
 
     def _container_ids(self) -> frozenset[str]:
         return frozenset(each.id for each in self._agent.observed.containers)
+
+
+def _lacks_local_space(result: OrderResult) -> bool:
+    """Return whether an order failed for lack of space, by the engine's or Podman's words."""
+    signs = (NO_SPACE, "no space left on device", "disk is full", "disk was too full")
+    return not result.is_remote and any(each in result.problem.lower() for each in signs)
 
 
 def _new_backup_folder() -> str:

@@ -104,6 +104,11 @@ class StandbySchedule(Struct):
             return None
         return 0.0 if newest >= since else round(now - newest, 1)
 
+    def newest_sync_at(self, standbys: Collection[str]) -> float:
+        """Return when the newest copy was current; minus infinity if that is unknown."""
+        times = (self._state(each).taken_at for each in standbys)
+        return max((each for each in times if each is not None), default=float("-inf"))
+
     def choose(self, inputs: UnitInput, current: tuple[str, ...], count: int) -> tuple[str, ...]:
         """Return the devices that should have a copy."""
         now = inputs.now
@@ -184,7 +189,7 @@ class StandbySchedule(Struct):
         """Return whether a required copy has been missing or unchanged for ``max_lag``."""
         times = [self._state(each).taken_at for each in standbys]
         times += [None] * (settings.copies - len(times))
-        limit = max(settings.max_lag, 1.5 * settings.every)  # a sync takes time too
+        limit = settings.lag_limit
         return any(now - (self.since if each is None else each) > limit for each in times)
 
     def problem(self, inputs: UnitInput, standbys: tuple[str, ...], count: int) -> str:

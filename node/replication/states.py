@@ -4,6 +4,7 @@ from typing import assert_never
 
 from msgspec import Struct
 
+from node.replication.orders import CompareOrder, GatherOrder, Order, OrderResult, RoleOrder
 from node.replication.primary import PrimaryRules
 from node.replication.records import Role, UnitRecord
 from node.replication.standby import StandbyRules
@@ -27,6 +28,17 @@ class Transition(Struct, tag="transition"):
     is_done: bool = False
     is_gathered: bool = False
     """Whether the volumes of a `Replacement` have been staged."""
+    comparison: OrderResult | None = None
+    """The result of a `CompareOrder`. If it has failed, the volumes count as changed."""
+
+    def finish(self, order: Order, result: OrderResult) -> None:
+        """Record the end of an order."""
+        if isinstance(order, CompareOrder):
+            self.comparison = result
+        elif isinstance(order, GatherOrder):
+            self.is_gathered = not result.problem
+        elif isinstance(order, RoleOrder):
+            self.is_done = not result.problem
 
 
 UnitState = NoData | PrimaryRules | Released | StandbyRules | Transition

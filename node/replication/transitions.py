@@ -3,16 +3,17 @@
 from msgspec.structs import replace
 
 from edge.model.replication import MoveState
-from node.replication import primary
+from node.replication import divergence, primary
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
 from node.replication.orders import (
+    CompareOrder,
     DemoteOrder,
     DiscardOrder,
     DivergeOrder,
     GatherOrder,
+    Order,
     PromoteOrder,
-    RoleOrder,
 )
 from node.replication.records import History, UnitRecord
 from node.replication.standbys import UNREACHABLE
@@ -59,6 +60,8 @@ def step_transition(
         return _after_transition(inputs, record)
     if state.is_gathered and history.replacement:
         return RecordChange(record.with_history(replace(history, replacement=None)))
+    if state.comparison and history.divergence.common:
+        return divergence.after_comparison(record, state.comparison.snapshot)
     target = record.peer if record.role == "demoting" else ""
     move: MoveState = "starting" if record.peer and record.role == "promoting" else ""
     was_in_use = record.role == "demoting" or history.is_chosen
@@ -72,18 +75,20 @@ def step_transition(
     )
 
 
-def _order(inputs: UnitInput, record: UnitRecord, *, has_failed: bool) -> RoleOrder:
+def _order(inputs: UnitInput, record: UnitRecord, *, has_failed: bool) -> Order:
     snapshot = record.snapshot
     history = record.history
+    if history.divergence.common:
+        return CompareOrder(history.divergence.common, history.marker)
     if history.replacement:
-        return GatherOrder(history.replacement, history.cause)
+        return GatherOrder(history.replacement, history.classified_cause)
     if snapshot and record.role == "promoting":
-        return PromoteOrder(snapshot, history.cause, is_staged=history.is_staged)
+        return PromoteOrder(snapshot, history.classified_cause, is_staged=history.is_staged)
     if snapshot and record.role == "diverging":
-        return DivergeOrder(snapshot, history.cause)
+        return DivergeOrder(snapshot, history.classified_cause)
     if snapshot and has_failed and _is_in_use_elsewhere(inputs, snapshot.position):
         return DiscardOrder(snapshot)  # unlike a demotion, it needs no free disk space
-    return DemoteOrder(snapshot, history.cause)
+    return DemoteOrder(snapshot, history.classified_cause)
 
 
 def _is_in_use_elsewhere(inputs: UnitInput, position: Position) -> bool:
@@ -95,10 +100,13 @@ def _is_in_use_elsewhere(inputs: UnitInput, position: Position) -> bool:
 def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:
     if record.role == "promoting":
         new = replace(record, role="primary", snapshot=None, return_reason="")
+        new = new.with_divergence(is_replaced=False)
         if record.return_reason:
             return primary.record_failure(inputs, new, record.peer, record.return_reason)
         return RecordChange(new)
     copy = UnitRecord(unit=record.unit, role="copy", history=History(is_linked=True))
+    if record.role == "demoting" and record.snapshot and not record.peer:  # it was unchanged
+        return RecordChange(copy.with_history(replace(record.history, marker="")))
     if record.role == "demoting" and record.snapshot:
         return RecordChange(replace(copy, peer=record.peer, has_moved=True))
     # Without a record, the replicas would look like new ones, and could start empty.

@@ -54,6 +54,8 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     """Why the version exists; "" for the current one."""
     is_partial: bool = False
     """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
+    divergence: str = ""
+    """For a diverged volume: ``tail``, ``fork``, or ``replaced`` by an operator."""
     set_aside_at: float | None = None
     key: str = ""
     """The device's own name for the version."""
@@ -150,6 +152,7 @@ def volume_rows(
             reason=f"set aside: {volume.reason}" if volume.reason else STATE_REASONS.get(state, ""),
             set_aside_at=local_time(volume.set_aside_at),
             is_partial=volume.is_partial,
+            divergence=(volume.divergence or "fork") if state == "diverged" else "",
             key=key,
         )
 

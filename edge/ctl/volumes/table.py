@@ -47,6 +47,8 @@ def _state(row: VersionRow) -> str:
 def _format_reason(row: VersionRow) -> str:
     if isinstance(row, PointRow) and row.dropped:
         return f"the restore point {row.reason} was dropped: {row.dropped}"
+    if not isinstance(row, PointRow) and row.divergence in {"tail", "fork"}:
+        return f"{row.divergence}, {row.reason}"
     return row.reason
 
 

@@ -95,6 +95,8 @@ class SimDriver(OptionalService):
     def _maintain(self, unit: Unit, order: Order) -> OrderResult:
         if isinstance(order, orders.CheckOrder):
             return OrderResult(check=self.context.storage.check(unit, order))
+        if isinstance(order, orders.CompareOrder):
+            return OrderResult(snapshot=self.context.storage.compare(unit, order))
         if isinstance(order, orders.InspectOrder):
             return self._inspect(unit, order)
         return self._change_folders(unit, order)
@@ -110,15 +112,15 @@ class SimDriver(OptionalService):
         match order:
             case orders.PromoteOrder():
                 folder = role_changes.staging_folder(unit) if order.is_staged else unit.key
-                storage.promote(unit, order.snapshot, now, folder)
+                storage.promote(unit, order, now, folder)
             case orders.GatherOrder():
                 storage.gather(unit, order.replacement, now)
             case orders.DemoteOrder():
-                storage.demote(unit, order.snapshot, now)
+                storage.demote(unit, order.snapshot, now, order.cause)
             case orders.DiscardOrder():
                 storage.discard(unit, order.snapshot)
             case orders.DivergeOrder():
-                storage.diverge_copy(unit, order.snapshot, now)
+                storage.diverge_copy(unit, order.snapshot, now, order.cause)
             case orders.DeleteOrder():
                 storage.copies.pop(unit.key, None)
             case _:
@@ -130,7 +132,7 @@ class SimDriver(OptionalService):
             self.context.storage.regroup(order.regrouping)
         copy = self.context.storage.copies.get(unit.key, SimCopy())
         is_dated = copy.snapshot is not None and not copy.snapshot.is_damaged
-        taken_at = self.local_time(copy.taken_at) if is_dated else None
+        taken_at = self.context.recall_time(copy.taken_at) if is_dated else None
         return OrderResult(snapshot=copy.snapshot, taken_at=taken_at)
 
     def local_time(self, simulated: float) -> float:
@@ -169,6 +171,7 @@ class SimDriver(OptionalService):
             copy = SimCopy(files=files, snapshot=snapshot, taken_at=kernel.now)
             if order.marker and order.offer.mode != "precopy":
                 self.context.storage.write_marker(order.marker, unit, snapshot.position)
+                self.context.storage.sent[order.marker] = (snapshot.position, dict(files))
             delay = self.rng.uniform(*STEP_SECONDS)
             kernel.after(delay, partial(self._complete, unit, transfer, copy))
 

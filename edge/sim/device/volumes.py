@@ -12,11 +12,13 @@ from msgspec.structs import replace
 from edge.placement import data_moves
 from node.containers.stored_volumes import StoredVolume
 from node.replication.lineage import Position
-from node.replication.models import Snapshot, Unit
-from node.replication.orders import CheckOrder, DiskCheck
-from node.replication.records import Regrouping, Replacement
+from node.replication.models import Snapshot, Unit, VolumeSpec
+from node.replication.orders import CheckOrder, CompareOrder, DiskCheck, PromoteOrder
+from node.replication.records import Cause, Regrouping, Replacement
 from node.replication.restore_points import RestorePoint
 from node.replication.role_changes import staging_folder
+
+NO_CAUSE = Cause()
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,16 @@ class SimVolume:
     identity: str
     """Changes if the volume is deleted and recreated, but not if the disk is restored."""
     files: SimFiles = SimFiles()
+    cause: Cause = NO_CAUSE
+    """Why it was set aside."""
+
+    @property
+    def divergence(self) -> str:
+        return self.describe("", "").divergence
+
+    def describe(self, deployment: str, name: str) -> StoredVolume:
+        cause = self.cause
+        return StoredVolume(deployment, name, tail=cause.tail, is_replaced=cause.is_replaced)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -67,6 +79,8 @@ class SimStorage:
     """Restore points by ID. Drop one that exceeds its bounds in `DataOracle.allow_loss`."""
     markers: dict[str, tuple[Position, frozenset[str]]] = field(default_factory=dict)
     """Name → the last sync that was sent, and the volumes that had files."""
+    sent: dict[str, tuple[Position, dict[str, SimFiles]]] = field(default_factory=dict)
+    """Marker name → the last sync and its content, in place of a digest."""
 
     def copied_files(self) -> Iterator[SimFiles]:
         """Yield the content of all copies and restore points."""
@@ -79,7 +93,7 @@ class SimStorage:
         return set[int]().union(*(each.rows for each in versions))
 
     def listing(self) -> list[StoredVolume]:
-        return [StoredVolume(*each) for each in sorted(self.volumes)]
+        return [self.volumes[each].describe(*each) for each in sorted(self.volumes)]
 
     def find_volumes(self, deployment: str, names: Iterable[str]) -> dict[str, SimVolume]:
         """Return those of a deployment's volumes that exist, by name."""
@@ -105,6 +119,15 @@ class SimStorage:
         self.markers[order.marker] = (base, filled | emptied)
         return DiskCheck(order=order, sent=sent, base=base, emptied=tuple(sorted(emptied)))
 
+    def compare(self, unit: Unit, order: CompareOrder) -> Snapshot | None:
+        """Return the order's snapshot if the volumes are equal to it."""
+        files = {
+            k: v.files for k, v in self.find_volumes(unit.deployment, unit.all_volumes).items()
+        }
+        if self.sent.get(order.marker) != (order.snapshot.position, files):
+            return None
+        return replace(order.snapshot, volumes=tuple(VolumeSpec(name=each) for each in files))
+
     def regroup(self, move: Regrouping) -> None:
         """Move a copy, or some of its volumes, to the folder of another unit."""
         source = self.copies.get(move.source)
@@ -120,29 +143,31 @@ class SimStorage:
                 files=files, snapshot=snapshot, taken_at=source.taken_at
             )
 
-    def promote(self, unit: Unit, snapshot: Snapshot, now: float, folder: str) -> None:
+    def promote(self, unit: Unit, order: PromoteOrder, now: float, folder: str) -> None:
         """Turn a folder into volumes. Volumes that are in the way are kept as diverged."""
         copy = self.copies.pop(folder, SimCopy())
-        names = {each.name for each in snapshot.volumes}
+        names = {each.name for each in order.snapshot.volumes}
         staged = names & copy.files.keys()
-        self.diverge_volumes(unit.deployment, staged | (set(unit.volumes) - names), now)
+        self.diverge_volumes(
+            unit.deployment, staged | (set(unit.volumes) - names), now, order.cause
+        )
         for name in sorted(staged):
             self.ensure_volume(unit.deployment, name, now).files = copy.files[name]
 
     def gather(self, unit: Unit, replacement: Replacement, now: float) -> None:
         """Clear the copy away, and stage the volumes that an operator chose."""
         if replacement.copy:
-            self.diverge_copy(unit, replacement.copy, now)
+            self.diverge_copy(unit, replacement.copy, now, Cause(is_replaced=True))
         self.copies.pop(unit.key, None)
         staged = self.copies.setdefault(staging_folder(unit), SimCopy())
         for name, source in replacement.sources.items():
             if volume := self.volumes.pop((unit.deployment, source), None):
                 staged.files[name] = volume.files
 
-    def demote(self, unit: Unit, snapshot: Snapshot | None, now: float) -> None:
+    def demote(self, unit: Unit, snapshot: Snapshot | None, now: float, cause: Cause) -> None:
         """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
         if snapshot is None:
-            self.diverge_volumes(unit.deployment, unit.all_volumes, now)
+            self.diverge_volumes(unit.deployment, unit.all_volumes, now, cause)
             self.copies.pop(unit.key, None)
             return
         files = self.copies.get(unit.key, SimCopy()).files
@@ -160,21 +185,27 @@ class SimStorage:
         for name in {each.name for each in snapshot.volumes} & {*unit.all_volumes}:
             self.volumes.pop((unit.deployment, name), None)
 
-    def diverge_copy(self, unit: Unit, snapshot: Snapshot, now: float) -> None:
+    def diverge_copy(self, unit: Unit, snapshot: Snapshot, now: float, cause: Cause) -> None:
         """Turn the copy into diverged volumes."""
         files = self.copies.pop(unit.key, SimCopy()).files
         for spec in snapshot.volumes:
-            self.set_aside(unit.deployment, spec.name, files.get(spec.name, SimFiles()), now)
+            self.set_aside(unit.deployment, spec.name, files.get(spec.name, SimFiles()), now, cause)
 
-    def diverge_volumes(self, deployment: str, names: Iterable[str], now: float) -> None:
+    def diverge_volumes(
+        self, deployment: str, names: Iterable[str], now: float, cause: Cause
+    ) -> None:
         """Turn volumes into diverged volumes."""
         for name, volume in self.find_volumes(deployment, names).items():
-            self.set_aside(deployment, name, volume.files, now)
+            self.set_aside(deployment, name, volume.files, now, cause)
             del self.volumes[deployment, name]
 
-    def set_aside(self, deployment: str, volume: str, files: SimFiles, now: float) -> None:
+    def set_aside(
+        self, deployment: str, volume: str, files: SimFiles, now: float, cause: Cause
+    ) -> None:
         """Keep files in a new diverged volume, unless there are none."""
         if not files.is_empty:
             names = (data_moves.diverged_volume_name(volume, number) for number in count(1))
             unused = next(name for name in names if (deployment, name) not in self.volumes)
-            self.ensure_volume(deployment, unused, now).files = files
+            diverged = self.ensure_volume(deployment, unused, now)
+            diverged.files = files
+            diverged.cause = cause

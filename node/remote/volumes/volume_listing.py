@@ -68,12 +68,14 @@ def _describe(
         with suppress(ValueError):
             created = datetime.fromisoformat(stored.created_at)
             listed = replace(listed, set_aside_at=created.timestamp())
+        named = stored_volumes.named_volume(volume.deployment, volume.volume, origin.labels)
         return replace(
             listed,
             group=origin.group,
             version_of=origin.volume,
             reason=origin.reason,
             is_partial=origin.is_partial,
+            divergence=named.divergence,
         )
     if anonymous := inventory.find(volume.deployment, volume.volume):
         newest = inventory.volumes_of_replica(anonymous.slot, anonymous.path)[-1]

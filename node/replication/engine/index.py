@@ -78,6 +78,21 @@ class CopyIndex:
             if msgspec.msgpack.decode(shape, type=Shape).kind == "file":
                 yield name
 
+    def size(self) -> int:
+        """Return the bytes that the index takes."""
+        query = "SELECT page_count * page_size FROM pragma_page_count(), pragma_page_size()"
+        return int(self._db.execute(query).fetchone()[0])
+
+    def sorted_entries(self) -> Iterator[tuple[bytes, bytes, bytes]]:
+        """Yield each entry's path, shape and attributes."""
+        query = "SELECT folder, name, shape, attributes FROM entries ORDER BY folder, name"
+        for folder, name, shape, attributes in self._db.execute(query):
+            yield folder + b"/" + name, shape, attributes
+
+    def sorted_chunks(self) -> Iterator[tuple[bytes, int, bytes]]:
+        """Return each chunk's path, number and block digests."""
+        return self._db.execute("SELECT path, chunk, digests FROM chunks ORDER BY path, chunk")
+
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:
         folder, _, name = path.rpartition(b"/")
         self._db.execute("REPLACE INTO entries VALUES (?, ?, ?, ?, ?)", (folder, name, *entry))

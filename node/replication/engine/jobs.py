@@ -70,6 +70,14 @@ class CheckJob(Struct, frozen=True, kw_only=True, tag=True):
     """Whether to report the volumes that have lost all their files."""
 
 
+class CompareJob(Struct, frozen=True, tag=True):
+    """Find out whether stopped volumes are still as in their marker's sync ``position``."""
+
+    volumes: dict[str, str]
+    marker: str
+    position: Position
+
+
 class RegroupJob(Struct, frozen=True, tag=True):
     """Move the copy in folder ``source`` to the request's folder, as a copy of ``unit``.
 
@@ -129,7 +137,16 @@ class DeleteJob(Struct, frozen=True, tag=True):
 
 
 MaintenanceJob = InspectJob | RenameJob | MarkJob | DeleteJob | RegroupJob
-Job = SendJob | ReceiveJob | BackupJob | CheckJob | PointsJob | ExportJob | MaintenanceJob
+Job = (
+    SendJob
+    | ReceiveJob
+    | BackupJob
+    | CheckJob
+    | CompareJob
+    | PointsJob
+    | ExportJob
+    | MaintenanceJob
+)
 
 
 class JobRequest(Struct, frozen=True, kw_only=True):
@@ -186,6 +203,8 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     """For `CheckJob`: the position in the new marker; None if that cannot be written."""
     emptied: tuple[str, ...] = ()
     """For `CheckJob`: the volumes that had files in the previous marker, and have none."""
+    is_unchanged: bool = False
+    """For `CompareJob`."""
     points: tuple[PointInfo, ...] = ()
     """For `PointsJob`; the oldest comes first."""
     volumes: tuple[VolumeSpec, ...] = ()

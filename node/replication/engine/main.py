@@ -118,16 +118,20 @@ class JobRunner:
             return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
-        if isinstance(job, jobs.CheckJob | jobs.PointsJob | jobs.ExportJob):
+        if isinstance(job, jobs.CheckJob | jobs.CompareJob | jobs.PointsJob | jobs.ExportJob):
             return self._query(job)
         state.copy.token = b""
         self._maintain(job, state.copy.store)
         return JobResult()
 
-    def _query(self, job: jobs.CheckJob | jobs.PointsJob | jobs.ExportJob) -> JobResult:
+    def _query(
+        self, job: jobs.CheckJob | jobs.CompareJob | jobs.PointsJob | jobs.ExportJob
+    ) -> JobResult:
         match job:
             case jobs.CheckJob():
                 return markers.check_volumes(self._store.folder, job)
+            case jobs.CompareJob():
+                return self._compare(job)
             case jobs.PointsJob():
                 return JobResult(points=self._store.points.list_points())
             case jobs.ExportJob():
@@ -160,6 +164,18 @@ class JobRunner:
                     regrouping.regroup(job, origin.store, copy, folder)
             case _:
                 assert_never(job)
+
+    def _compare(self, job: jobs.CompareJob) -> JobResult:
+        with closing(CopyIndex(self._store.folder)) as index:
+            scan = SnapshotTaker(
+                index=index,
+                volumes=job.volumes,
+                emit=lambda _: None,
+                check=self._check,
+                on_pause=self._notify_pause,
+                notes=self._notes,
+            )
+            return JobResult(is_unchanged=markers.is_unchanged(self._store.folder, job, scan))
 
     def _back_up(self, job: jobs.BackupJob) -> JobResult:
         copy = self._state.copy.store

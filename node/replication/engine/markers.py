@@ -12,17 +12,23 @@ from pathlib import Path
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import decoding, files
-from node.replication.engine import reading
+from edge.units import MIB
+from node.replication.engine import digests, reading
+from node.replication.engine.digests import VolumesDigest
 from node.replication.engine.index import CopyIndex
-from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, JobResult, SendJob
+from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, CompareJob, JobResult, SendJob
 from node.replication.engine.operations import BLOCK_BYTES
 from node.replication.engine.slot_file import SlotFile
+from node.replication.engine.snapshots import SnapshotTaker
 from node.replication.lineage import Position
 
 TRANSIENT_SUFFIXES = (b".pid", b".lock")
 """Programs remove such files when they stop."""
+MAX_EAGER_INDEX_BYTES = MIB
+"""Volumes with a larger index, from about 200 MB, get their digest only once they are idle."""
 
 
 class Marker(Struct, frozen=True):
@@ -35,6 +41,8 @@ class Marker(Struct, frozen=True):
     """The volumes that have lost their files across a boot. The next boot reports them again."""
     spools: frozenset[bytes] = frozenset()
     """The volumes that their workload has emptied before, which are never reported."""
+    digest: VolumesDigest | None = None
+    """The volumes at ``position``. Release 0.4.0 drops it when it writes the marker."""
 
 
 def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
@@ -42,7 +50,26 @@ def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
     old = _read_marker(store, job.marker) or Marker()
     filled = _hash_names(e for e in job.volumes if _has_data(index.file_names(e.encode())))
     spools = (old.spools | (old.filled - filled)) & _hash_names(job.volumes)
-    _write_marker(store, job.marker, Marker(job.position, filled, spools=spools))
+    digest = digests.digest_index(index) if index.size() <= MAX_EAGER_INDEX_BYTES else None
+    _write_marker(store, job.marker, Marker(job.position, filled, spools=spools, digest=digest))
+
+
+def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position | None) -> None:
+    """Add a missing digest to the marker, if ``index`` still describes the sync ``committed``."""
+    marker = _read_marker(store, job.marker)
+    if marker and marker.digest is None and marker.position == committed:
+        _write_marker(store, job.marker, replace(marker, digest=digests.digest_index(index)))
+
+
+def is_unchanged(store: Path, job: CompareJob, scan: SnapshotTaker) -> bool:
+    """Return whether stopped volumes are equal to a sync; ``scan`` has an empty index."""
+    marker = _read_marker(store, job.marker)
+    if marker is None or marker.digest is None or marker.position != job.position:
+        return False
+    if digests.read_file_times(job.volumes.values()) != marker.digest.file_times:
+        return False
+    scan.finish_stopped()
+    return digests.digest_index(scan.index) == marker.digest
 
 
 def check_volumes(store: Path, job: CheckJob) -> JobResult:
@@ -59,7 +86,7 @@ def check_volumes(store: Path, job: CheckJob) -> JobResult:
     else:
         existing = _hash_names(name for name, each in job.volumes.items() if Path(each).is_dir())
         spools |= (old.filled & existing) - filled
-    marker = Marker(current.position, filled, emptied, spools)
+    marker = Marker(current.position, filled, emptied, spools, current.digest)
     is_written = bool(job.marker) and _write_marker(store, job.marker, marker)
     return JobResult(
         sent=previous.position if previous else None,

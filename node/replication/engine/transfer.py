@@ -30,6 +30,7 @@ from node.replication.engine.points.folder import STORAGE_ERRORS
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.points.taking import PointTaker
 from node.replication.engine.snapshots import SnapshotTaker, seconds_since_boot
+from node.replication.lineage import Position
 
 OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
 """The kinds of frames."""
@@ -63,8 +64,11 @@ class SenderState(Struct):
     token: bytes = b""
     listed_at: float = 0.0
     """When the index was built from the copy's contents, in seconds since boot."""
+    committed: Position | None = None
+    """The last sync that the index was brought up to."""
 
     def clear(self) -> None:
+        self.committed = None
         if self.index is not None:
             self.index.close()
         self.index = None
@@ -124,6 +128,9 @@ class Sender(Struct, kw_only=True):
             taker.confirm()
         if self.job.marker and mode != "precopy" and not is_unchanged:
             markers.record_sync(self.folder, self.job, index)
+            self.state.committed = self.job.position
+        elif is_unchanged:
+            markers.record_idle(self.folder, self.job, index, self.state.committed)
         end = End(None if mode == "precopy" else taker.taken_at - ready_at, is_unchanged)
         channel.send(END, msgspec.msgpack.encode(end), FRAME_TIMEOUT)
         self.state.token = _expect(channel, DONE)[1]

@@ -1,0 +1,54 @@
+"""Digests of whole volumes, which show whether a former primary wrote after its last sync."""
+
+import hashlib
+import stat
+import zlib
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from node.replication.engine import reading
+from node.replication.engine.applier import open_folder
+from node.replication.engine.index import CopyIndex
+from node.replication.engine.operations import Attributes, Shape
+
+
+class VolumesDigest(Struct, frozen=True, array_like=True):
+    """Identifies the state of a unit's volumes."""
+
+    file_times: int
+    """A checksum of the files' sizes and times, which reveals most changes without reading."""
+    contents: bytes
+    """After a power cut, a file may have new contents and its old time."""
+
+
+def digest_index(index: CopyIndex) -> VolumesDigest:
+    """Return the digest of the state that an index describes."""
+    contents = hashlib.sha256()
+    file_times = 0
+    for path, encoded, attributes in index.sorted_entries():
+        contents.update(msgspec.msgpack.encode((path, encoded, attributes)))
+        shape = msgspec.msgpack.decode(encoded, type=Shape)
+        if shape.kind == "file" and attributes:
+            mtime_ns = msgspec.msgpack.decode(attributes, type=Attributes).mtime_ns
+            file_times += _time_checksum(shape.size, mtime_ns)
+    for path, chunk, digests in index.sorted_chunks():
+        if trimmed := digests.rstrip(b"\0"):  # zeros are equal to a hole
+            contents.update(msgspec.msgpack.encode((path, chunk, trimmed)))
+    return VolumesDigest(file_times, contents.digest())
+
+
+def read_file_times(folders: Iterable[str]) -> int:
+    """Return `VolumesDigest.file_times` for the volumes in these folders."""
+    total = 0
+    for folder in folders:
+        with open_folder(Path(folder)) as descriptor:
+            files = (e for _, e in reading.walk(descriptor) if stat.S_ISREG(e.st_mode))
+            total += sum(_time_checksum(each.st_size, each.st_mtime_ns) for each in files)
+    return total
+
+
+def _time_checksum(size: int, mtime_ns: int) -> int:
+    return zlib.crc32(b"%d %d" % (size, mtime_ns))

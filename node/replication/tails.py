@@ -1,0 +1,91 @@
+"""Which tails a device reports, and which one it removes when it lacks space."""
+
+from collections.abc import Collection, Iterable
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import disk_space
+from edge.model.replication import REPORTED_TAILS_MAX, TailStatus
+from edge.units import MIB
+from node.containers.stored_volumes import StoredVolume
+from node.disk.rules import Space
+
+MIN_FREE = Space(256 * MIB, 2000)
+"""With less, a copy stops growing, and restore points are dropped."""
+HEADROOM = 64 * MIB
+"""Bytes that workloads and syncs can write between two checks."""
+MAX_TAIL_VOLUMES = 1000
+"""By default, Podman has room for only 2,048 volumes and containers."""
+
+
+class StoredTail(Struct, frozen=True):
+    """The volumes that one takeover left on this device."""
+
+    number: int
+    status: TailStatus
+    volumes: tuple[str, ...]
+
+
+class TailLog(Struct, frozen=True):
+    """The newest tails. One may be removed before the hub is back, and must still notify."""
+
+    entries: tuple[StoredTail, ...] = ()
+    removing: str = ""
+    """The ID of the tail whose removal has begun last, to finish it after a power cut."""
+
+    @property
+    def last_number(self) -> int:
+        return self.entries[-1].number if self.entries else 0
+
+    def with_tails(self, stored: Iterable[StoredTail]) -> "TailLog":
+        by_id = {each.status.id: each for each in (*stored, *self.entries)}
+        return replace(self, entries=tuple(_oldest_first(by_id.values())[-REPORTED_TAILS_MAX:]))
+
+    def with_removal(self, tail_id: str) -> "TailLog":
+        entries = (
+            replace(e, status=replace(e.status, is_removed=True)) if e.status.id == tail_id else e
+            for e in self.entries
+        )
+        return replace(self, entries=tuple(entries), removing=tail_id)
+
+    def statuses(self, stored: Collection[StoredVolume] | None) -> tuple[TailStatus, ...]:
+        """Return the entries to report: all but those that an operator has removed or promoted."""
+        existing = {(each.tail.id, each.volume) for each in stored or () if each.tail}
+        return tuple(
+            each
+            for each in (entry.status for entry in self.entries)
+            if each.is_removed or stored is None or (each.id, each.volume) in existing
+        )
+
+    def removed_numbers(self, deployment: str) -> frozenset[int]:
+        """Return the numbers in volume names that are not reused, as notifications name them."""
+        removed = (e for e in self.statuses(()) if e.deployment == deployment)
+        return frozenset(int(each.volume.rpartition("-")[2]) for each in removed)
+
+
+def find_tails(stored: Iterable[StoredVolume]) -> list[StoredTail]:
+    """Return a device's tails, the oldest first. The order does not depend on a clock."""
+    tails: dict[str, StoredTail] = {}
+    for volume in stored:
+        if tail := volume.tail:
+            status = TailStatus(
+                id=tail.id,
+                deployment=volume.deployment,
+                volume=volume.volume,
+                lag=tail.lag,
+                since=tail.since,
+            )
+            known = tails.get(tail.id, StoredTail(tail.number, status, ()))
+            tails[tail.id] = replace(known, volumes=(*known.volumes, volume.volume))
+    return _oldest_first(tails.values())
+
+
+def _oldest_first(tails: Iterable[StoredTail]) -> list[StoredTail]:
+    return sorted(tails, key=lambda each: (each.number, each.status.id))
+
+
+def space_to_keep(total: Space) -> Space:
+    """Return the free space at which tails neither stop a sync nor raise `disk-filling`."""
+    size = max(MIN_FREE.size, int(disk_space.low_disk_threshold(total.size))) + HEADROOM
+    return Space(size, MIN_FREE.inodes if total.inodes else 0)

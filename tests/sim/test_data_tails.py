@@ -1,0 +1,112 @@
+"""What becomes of the data of a primary that returns after a takeover."""
+
+import pytest
+
+from edge import health
+from edge.health import Kind
+from edge.placement import data_moves
+from edge.sim.results import runner
+from hub.api import health_rows, rollout_rows
+from node.replication.record_files import FORKS_FILE
+from tests.sim.data_helpers import copy_on, database, fault, run_site, running
+from tests.sim.test_data_history import RESTORED_DISK
+
+
+def set_aside(simulation):
+    """Return the device and the class of each diverged volume."""
+    return [
+        (node, volume.divergence or "fork")
+        for node, device in simulation.nodes.items()
+        for (_, name), volume in device.storage.volumes.items()
+        if data_moves.is_diverged_volume(name)
+    ]
+
+
+def problems(simulation):
+    state = simulation.hub.state
+    now = max(each.received_at for each in state.reports.values())
+    rows = health_rows.collect_rows(state, now, rollout_rows.take_rollout_snapshot(state, now))
+    return [each for each in health.find_problems(rows) if each.kind.check == "volumes"]
+
+
+@pytest.mark.parametrize(
+    ("mode", "devices", "kind", "max_lag", "expected"),
+    [
+        ("available", 2, "kill", 600, "tail"),
+        ("strict", 3, "kill", 30, "tail"),
+        ("strict", 3, "cut", 40, "tail"),
+        ("available", 2, "unplug", 600, "tail"),
+        ("available", 2, "unplug", 30, "fork"),
+        ("available", 3, "cut", 600, "fork"),
+    ],
+)
+def test_returning_primary_classifies_its_data(mode, devices, kind, max_lag, expected):
+    manifest = database(mode, max_lag=max_lag)
+    simulation = run_site(manifest, fault(kind, "n1@37s-100s"), until=150.0, devices=devices)
+    assert set_aside(simulation) == [("n1", expected)]
+    (problem,) = problems(simulation)
+    assert problem.kind is (Kind.VOLUME_TAIL if expected == "tail" else Kind.VOLUME_DIVERGED)
+    assert problem.severity == ("uncertain" if expected == "tail" else "error")
+    assert runner.check_invariants(simulation) == []
+
+
+@pytest.mark.long
+def test_fork_stays_one_if_its_device_loses_power_before_the_split_ends():
+    faults = (fault("cut", "n1@37s-90s"), fault("kill", "n1@80s-100s"))
+    assert set_aside(run_site(database(), *faults, until=130.0)) == [("n1", "fork")]
+
+
+@pytest.mark.long
+def test_sync_after_an_outage_of_the_standby_clears_the_fork_flag():
+    faults = (fault("kill", "n2@30s-70s"), fault("kill", "n1@107s-140s"))
+    assert set_aside(run_site(database(), *faults, until=170.0)) == [("n1", "tail")]
+
+
+@pytest.mark.long
+def test_tail_is_recognised_after_its_successor_has_rebooted():
+    faults = (
+        fault("kill", "n1@37s-150s"),
+        fault("kill", "n2@90s-92s"),
+        fault("kill", "n3@90s-92s"),
+    )
+    assert set_aside(run_site(database(), *faults, until=180.0, devices=3)) == [("n1", "tail")]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("is_known", "expected"), [(True, "tail"), (False, "fork")])
+def test_data_without_a_stored_flag_is_a_fork(is_known, expected):
+    simulation = run_site(database(), fault("kill", "n1@37s"), until=70.0)
+    if not is_known:
+        simulation.nodes["n1"].disk.state.save(FORKS_FILE, None)
+    simulation.nodes["n1"].boot()
+    assert set_aside(simulation.run_for(30)) == [("n1", expected)]
+
+
+def test_primary_that_wrote_nothing_after_its_last_sync_becomes_a_copy():
+    simulation = run_site(database(), until=30.0)
+    first = simulation.nodes["n1"]
+    while copy_on(simulation, "n2").files["data"] != first.storage.volumes["db", "data"].files:
+        assert simulation.run_for(0.1).kernel.now < 200
+    first.cut_power()
+    simulation.run_for(30)
+    first.boot()
+    simulation.run_for(30)
+    assert (running(simulation), set_aside(simulation), problems(simulation)) == (["n2"], [], [])
+    assert simulation.kernel.now - copy_on(simulation, "n1").taken_at < 12
+    assert runner.check_invariants(simulation) == []
+
+
+@pytest.mark.long
+def test_restored_disk_is_a_fork():
+    assert set_aside(run_site(database(), *RESTORED_DISK, until=130)) == [("n1", "fork")]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("faults", "expected"),
+    [(RESTORED_DISK, [Kind.VOLUME_STALE]), ([fault("kill", "n1@80s-82s")], [])],
+)
+def test_hub_reports_a_restored_disk_whose_standby_is_off(faults, expected):
+    simulation = run_site(database(), *faults, fault("kill", "n2@79s"), until=220)
+    assert running(simulation) == ["n1"]
+    assert [each.kind for each in problems(simulation)] == expected
