@@ -32,7 +32,8 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
 RELEASE_0_2 = "ce474095"
 RELEASE_0_3 = "d4bdac93"
-RELEASES = (FIRST_RELEASE, RELEASE_0_2, RELEASE_0_3)
+RELEASE_0_4 = "1c9293b6"
+RELEASES = (FIRST_RELEASE, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4)
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (
     (HUB_MACHINE_NAME, "n1", "n2", "n3"),

@@ -6,10 +6,16 @@ from edge import health
 from edge.health import Kind
 from edge.placement import data_moves
 from edge.sim.results import runner
+from edge.sim.scenario.faults import parse_link_cut
 from hub.api import health_rows, rollout_rows
 from node.replication.record_files import FORKS_FILE
-from tests.sim.data_helpers import copy_on, database, fault, run_site, running
+from tests.sim.data_helpers import NODES, copy_on, database, fault, run_site, running
 from tests.sim.test_data_history import RESTORED_DISK
+
+
+def split(until, devices):
+    """Return the fault that separates n1 from its neighbours, while it keeps its link."""
+    return parse_link_cut(f"n1@37s-{until}s", NODES[:devices])
 
 
 def set_aside(simulation):
@@ -42,7 +48,8 @@ def problems(simulation):
 )
 def test_returning_primary_classifies_its_data(mode, devices, kind, max_lag, expected):
     manifest = database(mode, max_lag=max_lag)
-    simulation = run_site(manifest, fault(kind, "n1@37s-100s"), until=150.0, devices=devices)
+    outage = split(100, devices) if kind == "cut" else fault(kind, "n1@37s-100s")
+    simulation = run_site(manifest, outage, until=150.0, devices=devices)
     assert set_aside(simulation) == [("n1", expected)]
     (problem,) = problems(simulation)
     assert problem.kind is (Kind.VOLUME_TAIL if expected == "tail" else Kind.VOLUME_DIVERGED)
@@ -52,7 +59,7 @@ def test_returning_primary_classifies_its_data(mode, devices, kind, max_lag, exp
 
 @pytest.mark.long
 def test_fork_stays_one_if_its_device_loses_power_before_the_split_ends():
-    faults = (fault("cut", "n1@37s-90s"), fault("kill", "n1@80s-100s"))
+    faults = (split(90, 2), fault("kill", "n1@80s-100s"))
     assert set_aside(run_site(database(), *faults, until=130.0)) == [("n1", "fork")]
 
 
@@ -82,11 +89,12 @@ def test_data_without_a_stored_flag_is_a_fork(is_known, expected):
     assert set_aside(simulation.run_for(30)) == [("n1", expected)]
 
 
-def test_primary_that_wrote_nothing_after_its_last_sync_becomes_a_copy():
-    simulation = run_site(database(), until=30.0)
+def test_primary_that_wrote_nothing_after_its_last_sync_becomes_a_copy(monkeypatch):
+    simulation = run_site(database(), until=20.0)
     first = simulation.nodes["n1"]
-    while copy_on(simulation, "n2").files["data"] != first.storage.volumes["db", "data"].files:
-        assert simulation.run_for(0.1).kernel.now < 200
+    with monkeypatch.context() as patch:
+        patch.setattr(type(simulation.oracle), "write", lambda *_: None)
+        simulation.run_for(15)
     first.cut_power()
     simulation.run_for(30)
     first.boot()

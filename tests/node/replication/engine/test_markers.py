@@ -1,11 +1,12 @@
 """A marker proves which sync a primary's disk contains, and which of its volumes had files."""
 
+import os
 import shutil
 
 import pytest
 
 from edge.errors import StoreError
-from node.replication.engine import jobs
+from node.replication.engine import jobs, markers
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.slot_file import SlotFile
 from node.replication.lineage import Position
@@ -90,3 +91,39 @@ def test_a_torn_write_leaves_the_previous_value(pair):
     for length in range(len(new) + 1):
         file.path.write_bytes(torn := new[:length] + old[length:])
         assert file.read() == (b"third" if torn == new else b"second")
+
+
+def is_unchanged(pair: Pair, sync: int) -> bool:
+    job = jobs.CompareJob({VOLUME: str(pair.volume)}, pair.marker, Position(1, sync))
+    return pair.sender.run(job).is_unchanged
+
+
+def test_volume_equals_only_its_last_sync_after_a_boot(pair):
+    (pair.volume / "link").symlink_to("folder")
+    path = pair.volume / "rows"
+    path.write_bytes(os.urandom(3 * 2**20))
+    pair.sync("final")
+    path.write_bytes(bytes(2**20) + b"row")
+    pair.sync("final")
+    pair.sender.restart()
+    check(pair)
+    assert (is_unchanged(pair, 2), is_unchanged(pair, 3)) == (False, True)
+
+
+@pytest.mark.parametrize("keeps_time", [False, True])
+def test_write_after_the_last_sync_is_found_even_if_its_time_was_lost(pair, keeps_time):
+    path = pair.volume / "folder" / "file"
+    before = path.stat()
+    assert is_unchanged(pair, 1)
+    with path.open("r+b") as file:
+        file.write(b"sale")
+    os.utime(path, ns=(0, before.st_mtime_ns if keeps_time else 1))
+    assert not is_unchanged(pair, 1)
+
+
+def test_large_volume_gets_its_digest_when_it_is_idle(pair, monkeypatch):
+    monkeypatch.setattr(markers, "MAX_EAGER_INDEX_BYTES", 0)
+    pair.sync("final")
+    assert not is_unchanged(pair, 2)
+    pair.sync()
+    assert is_unchanged(pair, 2)
