@@ -365,6 +365,7 @@ class ReplicationService(OptionalService):
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:
             self._save_time(unit, result.snapshot, result.taken_at)
+            self.spawn(self._prepare_takeover(unit))
         return OrderResult(
             problem=result.problem,
             is_remote=result.is_remote,
@@ -380,6 +381,14 @@ class ReplicationService(OptionalService):
             self._times.keep_only({each.unit.key for each in self.coordinator.records.values()})
             wall = self._agent.device.clock() - (self._loop.clock() - taken_at)
             self._times.save_wall_time(unit.key, copy, wall, inputs.settings.max_lag)
+
+    async def _prepare_takeover(self, unit: Unit) -> None:
+        try:
+            await self.require(unit.key, jobs.PrepareJob())
+        except EdgeError as error:
+            if not self._process.failure:  # that is reported as a problem of the device
+                text = f"cannot prepare the restore points for a quick takeover: {error}"
+                self._agent.emit_event("replication", unit.deployment, text)
 
     def _recall_time(self, unit: Unit, snapshot: Snapshot | None) -> float | None:
         """Return when a stored copy was current, in seconds since boot; None if that is unknown."""

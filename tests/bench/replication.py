@@ -7,6 +7,8 @@ so its copy need not be consistent.
 
 The part ``points`` measures syncs to a standby that keeps a restore point. The engine of release
 0.3.0 copies the same database in turns with it, for comparison.
+
+The part ``takeover`` compares the outage of a small and a large volume with restore points.
 """
 
 import argparse
@@ -28,7 +30,7 @@ from random import Random
 from edge.image.package.debian import NODE_PACKAGE
 from edge.units import MIB
 from node.replication.process import COMMAND
-from tests.bench import measure, packages
+from tests.bench import measure, packages, takeover
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.disks_and_cgroups import Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase
@@ -76,6 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rate", type=float, default=10.0, help="transactions a second")
     parser.add_argument("--megabytes", type=int, default=120, help="size of the tables")
     parser.add_argument("--scale", type=int, default=10, help="the larger size; 1 leaves it out")
+    parser.add_argument("--takeovers", type=int, default=3, help="takeovers of each size")
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
@@ -138,7 +141,7 @@ def _measure_points(args: argparse.Namespace) -> PartResult:
 
 PARTS: dict[str, Callable[[argparse.Namespace], PartResult]] = {
     kind: partial(_measure_database, kind) for kind in DATABASES
-} | {"points": _measure_points}
+} | {"points": _measure_points, "takeover": lambda args: takeover.compare_sizes(args.takeovers)}
 
 
 def _figures(name: str, samples: Samples) -> dict[tuple[str, str], Measurement]:

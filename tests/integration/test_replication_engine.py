@@ -20,10 +20,12 @@ from node.replication.restore_points import NO_POINT
 from tests.support.disks_and_cgroups import Cgroup, freezer_roots, tmpfs
 from tests.support.labs import wait
 from tests.support.replication import (
+    BEFORE_SPARES,
     COPY_NAME,
     EXPORT_NAME,
     VOLUME,
     Engine,
+    command_of_commit,
     command_without_points,
     pair_in,
     tree,
@@ -165,6 +167,33 @@ def test_a_sync_by_the_previous_release_costs_only_the_points_on_that_copy(tmp_p
         new.start()
         assert (history.verified(), history.dropped()) == ([frozen], {attached: BASE_CHANGED})
         assert pair.sync().sent.changed_bytes == 0
+
+
+@pytest.mark.long
+def test_a_rollback_frees_the_spare_and_keeps_all_points(tmp_path):
+    command = command_of_commit(BEFORE_SPARES, tmp_path / "source")
+    with pair_in(tmp_path) as pair:
+        history = History(pair)
+        new = pair.receiver
+        points = []
+        for is_promoted_first in (False, False, True):
+            history.write(100)
+            history.sync()
+            history.write(200)
+            points.append(history.sync("boot"))
+            new.prepare()
+            assert bool(new.spares()) == (len(points) == 1)
+            if is_promoted_first:
+                history.promote()
+            new.close()
+            with closing(Engine(new.store, new.notes, command)) as pair.receiver:
+                history.write(5000)
+                history.sync()
+                assert not new.spares()
+                history.promote()
+                assert history.verified() == points
+            pair.receiver = new
+            new.start()
 
 
 def fill(disk: Path) -> Path:

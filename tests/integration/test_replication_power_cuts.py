@@ -20,6 +20,7 @@ import pytest
 from node.replication import process
 from node.replication.engine import jobs
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE
+from node.replication.engine.points.spare import PREPARED_FILE
 from tests.support import seeds
 from tests.support.disks_and_cgroups import FORGETFUL, Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase
@@ -27,6 +28,7 @@ from tests.support.replication import Engine, Pair, Sync, pair_in, tree
 
 CUTS = int(os.environ.get("TUTTI_CUTS") or 200)
 ACCOUNTS, COMMITS_PER_SECOND, DISK_MIB = 20_000, 200, 512
+ROOMY_DISK_MIB = 2048
 MAX_ATTEMPTS = 40
 """The syncs that may pass before a cut hits the phase that it aims at."""
 WITHOUT_JOURNAL_SYNC = """
@@ -182,12 +184,14 @@ class Site:
 
 
 @contextmanager
-def site_with(kind: str, command: Sequence[str] = process.COMMAND) -> Iterator[Site]:
+def site_with(
+    kind: str, command: Sequence[str] = process.COMMAND, disk_mib: int = DISK_MIB
+) -> Iterator[Site]:
     """Yield a site after its first sync."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")))
         disks = {
-            side: stack.enter_context(closing(LoopDisk(folder / side, DISK_MIB, FORGETFUL)))
+            side: stack.enter_context(closing(LoopDisk(folder / side, disk_mib, FORGETFUL)))
             for side in ("sender", "receiver")
         }
         paths = (disks["sender"].path, disks["receiver"].path)
@@ -240,6 +244,33 @@ def test_restore_points_survive_power_cuts_while_their_copy_leaves():
             engine.inspect()
             site.check_points()
             site.sync()
+
+
+@pytest.mark.parametrize("has_frozen_base", [False, True])
+def test_restore_points_survive_power_cuts_while_a_takeover_is_prepared(has_frozen_base):
+    with site_with("sqlite", disk_mib=ROOMY_DISK_MIB) as site:
+        engine = site.pair.receiver
+        disk = site.disks["receiver"]
+        for number in range(max(6, CUTS // 20)):
+            site.take_point()
+            for job in (jobs.PrepareJob(), jobs.MarkJob(None)):
+                running = engine.submit(job)
+                if number % 3:
+                    time.sleep(site.rng.uniform(0, site.durations["any"]))
+                else:
+                    assert not running.result().problem
+                engine.close()
+                disk.save_state()
+                disk.restore_state()
+                engine.start()
+                if not number % 3 and isinstance(job, jobs.PrepareJob):
+                    assert any(engine.store.rglob(PREPARED_FILE.name))
+                site.sync()
+            site.check_points()
+            if not has_frozen_base:
+                engine.run(jobs.DeleteJob(with_points=True))
+                site.points.clear()
+                site.sync()
 
 
 def test_the_check_fails_if_the_journal_is_not_synced():

@@ -23,6 +23,8 @@ KEY, VOLUME, COPY_NAME = bytes(range(32)), "data", "unit"
 EXPORT_NAME = f"{jobs.STAGED_FOLDER}/{COPY_NAME}"
 BEFORE_POINTS = "d4bdac93"
 """A commit with the engine of release 0.3.0."""
+BEFORE_SPARES = "1c9293b6"
+"""Release 0.4.0."""
 ENDED = "the process ended"
 JOB_TIMEOUT = 600.0
 REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | JobResult)
@@ -41,8 +43,14 @@ def command_without_points(
     folder: Path, command: Sequence[str] = process.COMMAND
 ) -> tuple[str, ...]:
     """Unpack the last engine that had no restore points; return the command that runs it."""
+    return command_of_commit(BEFORE_POINTS, folder, command)
+
+
+def command_of_commit(
+    commit: str, folder: Path, command: Sequence[str] = process.COMMAND
+) -> tuple[str, ...]:
     folder.mkdir()
-    export = ("git", "-c", "safe.directory=*", "archive", BEFORE_POINTS, "edge", "node")
+    export = ("git", "-c", "safe.directory=*", "archive", commit, "edge", "node")
     archive = subprocess.run(export, cwd=Path(__file__).parents[2], capture_output=True, check=True)
     subprocess.run(("tar", "-xC", folder), input=archive.stdout, check=True)
     return ("env", f"PYTHONPATH={folder}", *command)
@@ -146,6 +154,13 @@ class Engine:
 
     def inspect(self) -> Snapshot | None:
         return self.run(jobs.InspectJob()).snapshot
+
+    def prepare(self) -> None:
+        self.run(jobs.PrepareJob())
+
+    def spares(self) -> list[Path]:
+        """Return the volumes' folders that were written only to make a takeover quick."""
+        return list(self.store.glob(f"{jobs.POINTS_FOLDER}/*/spare-*/{jobs.DATA_FOLDER}/*"))
 
     def points(self) -> tuple[jobs.PointInfo, ...]:
         return self.run(jobs.PointsJob(), jobs.POINTS_FOLDER).points

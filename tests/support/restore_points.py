@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from node.replication.engine import jobs, transfer
+from node.replication.engine import copy_store, jobs, transfer
 from node.replication.engine.main import JobRunner
 from tests.support.replication import VOLUME, Pair, pair_in, tree
 
@@ -82,6 +82,17 @@ def new_history() -> Iterator[History]:
     ):
         pair.note_update()
         yield History(pair)
+
+
+def limit_disk(monkeypatch, history: History, room: int) -> None:
+    """Report a disk with ``room`` bytes above the reserve, which the points use and free."""
+    total = copy_store.RESERVED_BYTES + history.stored_bytes() + room
+
+    def statvfs(_):
+        free = total - history.stored_bytes()
+        return os.statvfs_result((1, 1, total, free, free, 0, 0, 0, 0, 255))
+
+    monkeypatch.setattr(os, "statvfs", statvfs)
 
 
 class _Killed(BaseException):

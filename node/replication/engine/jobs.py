@@ -94,6 +94,13 @@ class PointsJob(Struct, frozen=True, tag=True):
     """List the store's restore points, after dropping those that expired or lack space."""
 
 
+class PrepareJob(Struct, frozen=True, tag=True):
+    """Prepare a base for the copy's restore points, so that a takeover need not clone the copy.
+
+    It runs beside the copy's other jobs, and does nothing if an earlier one is still running.
+    """
+
+
 class ExportJob(Struct, frozen=True, tag=True):
     """Write volumes of a restore point, or of the copy in folder ``copy``, to the job's folder."""
 
@@ -144,6 +151,7 @@ Job = (
     | CheckJob
     | CompareJob
     | PointsJob
+    | PrepareJob
     | ExportJob
     | MaintenanceJob
 )

@@ -40,7 +40,7 @@ from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
 from node.replication.engine.operations import Operation
-from node.replication.engine.points import exporting, freezing
+from node.replication.engine.points import exporting, freezing, preparing
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.snapshots import PauseError, SnapshotTaker
 from node.replication.engine.transfer import ReceiverState, Sender, SenderState
@@ -56,6 +56,7 @@ class UnitState(Struct):
     copy: ReceiverState
     senders: dict[str, SenderState] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
+    preparation_lock: threading.Lock = field(default_factory=threading.Lock)
 
 
 class StoreState:
@@ -86,7 +87,7 @@ class JobRunner:
         with ExitStack() as stack:
             for each in self._sockets:
                 stack.enter_context(each)
-            if not isinstance(self._job, jobs.PointsJob):
+            if not isinstance(self._job, jobs.PointsJob | jobs.PrepareJob):
                 stack.enter_context(self._state.lock)
             try:
                 result = self._perform()
@@ -115,9 +116,12 @@ class JobRunner:
                 on_pause=self._notify_pause,
             ).run()
         if isinstance(job, jobs.ReceiveJob):
+            self._store.points.give_up_spares_if_low()
             return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
+        if isinstance(job, jobs.PrepareJob):
+            return self._prepare()
         if isinstance(job, jobs.CheckJob | jobs.CompareJob | jobs.PointsJob | jobs.ExportJob):
             return self._query(job)
         state.copy.token = b""
@@ -136,7 +140,9 @@ class JobRunner:
                 return JobResult(points=self._store.points.list_points())
             case jobs.ExportJob():
                 folder = self._store.points.folder(job.deployment)
-                return exporting.export(job, folder, self._state.copy.store, self._check)
+                return self._store.points.retry_without_spares(
+                    lambda: exporting.export(job, folder, self._state.copy.store, self._check)
+                )
             case _:
                 assert_never(job)
 
@@ -177,6 +183,16 @@ class JobRunner:
             )
             return JobResult(is_unchanged=markers.is_unchanged(self._store.folder, job, scan))
 
+    def _prepare(self) -> JobResult:
+        copy = self._state.copy.store
+        folder = self._store.points.folder_of(copy)
+        if folder and self._state.preparation_lock.acquire(blocking=False):
+            try:
+                preparing.prepare(folder, copy)
+            finally:
+                self._state.preparation_lock.release()
+        return JobResult()
+
     def _back_up(self, job: jobs.BackupJob) -> JobResult:
         copy = self._state.copy.store
         controls = freezer.find_controls(job.writers)
@@ -187,7 +203,9 @@ class JobRunner:
         ):
 
             def emit(batch: list[Operation]) -> None:
-                copy_store.require_space(copy.data, Growth().plus(batch))
+                self._store.points.retry_without_spares(
+                    lambda: copy_store.require_space(copy.data, Growth().plus(batch))
+                )
                 applier.apply(batch)
 
             taker = SnapshotTaker(

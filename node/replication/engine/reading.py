@@ -4,7 +4,7 @@ import errno
 import os
 import stat
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Generator, Iterator
 from contextlib import contextmanager
 
 from edge.errors import StoreError
@@ -114,7 +114,7 @@ def read_chunk(descriptor: int, chunk: int, size: int) -> bytes:
 
 def list_copy(
     descriptor: int, path: bytes = b"", names: Collection[bytes] | None = None
-) -> Iterator[ListingItem]:
+) -> Generator[ListingItem, None, None]:
     """Yield everything below a folder or some ``names`` in it, with the files' block digests.
 
     A copy that used to be a volume may have sockets, device files and hard links. A hard link has

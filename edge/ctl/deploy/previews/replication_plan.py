@@ -28,6 +28,10 @@ MIN_BOOT_WAIT = 10.0
 """Seconds after a boot without a takeover; see `node.replication.waiting.MIN_UPTIME`."""
 NOT_APPROVED = "not approved by an operator"
 TOO_MANY_DIVERGED = "too many diverged volumes"
+STANDBY_SPACE = (
+    "a standby uses up to 3 times the volumes' size: the copy, restore points, and a spare copy"
+    " if 1.5 GiB stay free; without the spare, a failover on ext4 first copies the volumes"
+)
 NOT_A_BACKUP = (
     "a copy is not a backup, because deletions and damage are copied too;"
     " see `edgectl volumes backup`"
@@ -130,6 +134,7 @@ def _describe(
             "during a network split both devices may write, and one side's writes end up in a"
             ' diverged volume; failover = "strict" prevents this'
         )
+    yield STANDBY_SPACE
     yield NOT_A_BACKUP
 
 

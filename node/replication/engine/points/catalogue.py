@@ -96,6 +96,9 @@ class Catalogue(Struct, frozen=True, kw_only=True):
     def chains_of(self, volumes: Collection[str]) -> list[Chain]:
         return [each for each in self.chains if each.volume.name in volumes]
 
+    def frozen_chains(self, volume: str) -> list[Chain]:
+        return [each for each in self.chains_of({volume}) if each.base]
+
     def volumes_of(self, copy: str, snapshot: Snapshot | None) -> set[str]:
         """Return the names of a copy's volumes, including former ones that still have points."""
         names = {each.volume.name for each in self.chains if each.copy == copy}

@@ -30,6 +30,7 @@ from node.replication.engine.points import catalogue, delta_file, trees
 from node.replication.engine.points.catalogue import Catalogue, Chain
 from node.replication.engine.points.delta_file import DamagedDeltaError, Delta, Record
 from node.replication.engine.points.delta_index import DeltaIndex
+from node.replication.engine.points.spare import FOLDER_PREFIX, Purpose, Spare
 from node.replication.engine.slot_file import SlotFile
 
 CATALOGUE_FILE = "catalogue"
@@ -43,7 +44,7 @@ STORAGE_ERRORS = (OSError, EdgeError, sqlite3.Error)
 
 
 class PointFolder:
-    """Methods raise `STORAGE_ERRORS`. All but `draft` must be called inside `locked`."""
+    """Methods raise `STORAGE_ERRORS`. Those that change points must be called inside `locked`."""
 
     def __init__(self, store: Path, deployment: str) -> None:
         self.store = store
@@ -53,6 +54,8 @@ class PointFolder:
         self._indexes: dict[Delta, DeltaIndex] = {}
         self._failed_merges: set[str] = set()
         self.saved = self._load()
+        volumes = (e.name.removeprefix(FOLDER_PREFIX) for e in self.path.glob(f"{FOLDER_PREFIX}*"))
+        self._spares = {each: Spare(self.path, each) for each in volumes}
 
     @contextmanager
     def locked(self, *, can_wait: bool = True) -> Iterator[bool]:
@@ -89,10 +92,26 @@ class PointFolder:
     def base_of(self, chain: Chain) -> Path:
         return self.path / chain.base if chain.base else self.store / chain.copy / DATA_FOLDER
 
+    def spare(self, volume: str) -> Spare:
+        return self._spares.setdefault(volume, Spare(self.path, volume))
+
+    def spares(self) -> list[Spare]:
+        return list(self._spares.values())
+
+    def spare_purpose(self, copy: str, volume: str) -> Purpose | None:
+        """Return what to prepare a base for. Of several copies of a volume, the last gets one."""
+        saved = self.saved
+        attached = [each for each in saved.chains_of({volume}) if not each.base]
+        if not attached or attached[-1].copy != copy:
+            return None
+        newest = attached[-1].layers[-1]
+        frozen_base = next((each.base for each in saved.frozen_chains(volume)), "")
+        return Purpose(copy, newest.point.id, newest.created_at, frozen_base)
+
     def preserve(self, chain: Chain, changes: Iterable[Operation], spared: Growth) -> Chain:
         """Return a chain that stays valid when some changes are applied to its base."""
         base = self.base_of(chain)
-        delta = self._compact(chain.layers[-1].delta, base, spared)
+        delta = self._compact(chain, spared)
         delta = self._extend(delta, lambda index: index.old_values(base, changes), spared)
         return replace(chain, layers=(*chain.layers[:-1], replace(chain.layers[-1], delta=delta)))
 
@@ -125,6 +144,7 @@ class PointFolder:
         chains = self.saved.chains
         for delta in self._indexes.keys() - {e.layers[-1].delta for e in chains if not e.base}:
             self._indexes.pop(delta).close()
+        self._discard_unused_spares()
         if not (chains or self.saved.dropped):
             _remove(self.path)
             return
@@ -137,8 +157,14 @@ class PointFolder:
                 elif length := lengths.get(path.name):
                     if path.stat().st_size > length:
                         os.truncate(path, length)
-                elif path.name != CATALOGUE_FILE:
+                elif path.name != CATALOGUE_FILE and not path.name.startswith(FOLDER_PREFIX):
                     _remove(path)
+
+    def _discard_unused_spares(self) -> None:
+        attached = {each.volume.name for each in self.saved.chains if not each.base}
+        for spare in self.spares():
+            if spare.volume not in attached:
+                spare.discard()
 
     def _load(self) -> Catalogue:
         try:
@@ -195,14 +221,25 @@ class PointFolder:
         self._indexes[delta] = index
         return delta
 
-    def _compact(self, delta: Delta, base: Path, spared: Growth) -> Delta:
+    def _compact(self, chain: Chain, spared: Growth) -> Delta:
         """Forget the files that have come and gone, which would make a delta grow for ever."""
+        delta = chain.layers[-1].delta
+        base = self.base_of(chain)
         if delta.deletions < max(MIN_DELETIONS, delta.length // BYTES_PER_DELETION):
             return delta
         if not copy_store.has_space(base, Growth(spared.size + 2 * delta.length, spared.inodes)):
             return delta
-        records = delta_file.read_records(self.path, delta)
-        needed = (e for e in records if not isinstance(e, Delete) or trees.exists(base, e.path))
+        bases = {base}
+        if not chain.base:  # the delta must also fit the base that is prepared for a takeover
+            spare = self.spare(chain.volume.name)
+            if spare.is_preparing:
+                return delta
+            bases |= {spare.data, *map(self.base_of, self.saved.frozen_chains(spare.volume))}
+        needed = (
+            record
+            for record in delta_file.read_records(self.path, delta)
+            if not isinstance(record, Delete) or any(trees.exists(e, record.path) for e in bases)
+        )
         return replace(delta_file.append_records(self.path, Delta(), needed, spared), deletions=0)
 
     def _is_over_budget(self, chains: list[Chain]) -> bool:

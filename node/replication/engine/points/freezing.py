@@ -1,25 +1,27 @@
 """Gives restore points a base of their own before their copy is promoted or deleted.
 
 A volume has at most one frozen base. If it has one already, that is brought up to date like a copy:
-its own points save what the changes overwrite.
+its own points save what the changes overwrite. Usually `preparing` has done the slow part already.
 """
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from edge import files
 from node.replication.engine import copy_store
 from node.replication.engine.applier import sync_file_system
-from node.replication.engine.copy_store import CopyStore
+from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.jobs import DeleteJob, MarkJob
 from node.replication.engine.operations import Cut, Operation
 from node.replication.engine.points import catalogue, delta_file, store, trees
 from node.replication.engine.points import folder as point_folder
-from node.replication.engine.points.catalogue import Catalogue, Chain
+from node.replication.engine.points.catalogue import Catalogue
 from node.replication.engine.points.delta_file import DamagedDeltaError, Delta
 from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
+from node.replication.engine.points.spare import ROOM_TO_KEEP, PreparedBase, Purpose, Spare
 from node.replication.engine.points.trees import TreeWriter
 
 
@@ -42,15 +44,24 @@ def releasing(
             with suppress(*STORAGE_ERRORS):  # then the next listing reports that the base is gone
                 copy.recover()
                 folder.save(folder.draft().drop_outdated(name, copy.snapshot))
-                _keep_what_fits(folder, copy, _adopt if isinstance(job, DeleteJob) else freeze)
+                detach = _adopt if isinstance(job, DeleteJob) else freeze
+                _keep_what_fits(points, folder, copy, detach)
         yield
 
 
 def freeze(folder: PointFolder, copy: CopyStore) -> None:
     """Base a copy's points on a duplicate of it."""
-    _drop_unusable(folder)
+    drop_invalid_points(folder)
     for volume in [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]:
-        if frozen := _frozen_chains(folder.saved, volume):
+        spare = folder.spare(volume)
+        with spare.lock, suppress(*STORAGE_ERRORS):  # waits for a preparation that is under way
+            apply_pending(folder, copy, spare)
+            _use_prepared_base(folder, copy, spare)
+        folder.remove_unused()
+        if not any(e.is_attached_to(copy.folder.name) for e in folder.saved.chains_of({volume})):
+            continue
+        spare.discard()
+        if frozen := folder.saved.frozen_chains(volume):
             base = frozen[0].base
             _update_base(folder, copy, volume)
         else:
@@ -61,13 +72,56 @@ def freeze(folder: PointFolder, copy: CopyStore) -> None:
         folder.save(_rebase(folder.draft(), copy, volume, base))
 
 
+def describe_base(purpose: Purpose, base: Path, volume: str) -> PreparedBase:
+    size = trees.volume_size(base, volume)
+    return PreparedBase(purpose, size, trees.volume_checksum(base, volume))
+
+
+def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
+    """Finish the preparation of a frozen base. The caller holds both locks."""
+    if (pending := spare.pending) is None:
+        return
+    spare.pending = None
+    volume = spare.volume
+    base = folder.path / pending.purpose.frozen_base
+    is_current = pending.purpose == folder.spare_purpose(copy.folder.name, volume)
+    if not is_current or pending.checksum != trees.volume_checksum(base, volume):
+        spare.discard()
+        return
+    _change_base(folder, volume, spare.path, pending.spool, ROOM_TO_KEEP)
+    (spare.path / pending.spool.name).unlink(missing_ok=True)
+    sync_file_system(base)
+    prepared = describe_base(pending.purpose, base, volume)
+    draft = folder.draft()
+    for chain in draft.frozen_chains(volume):
+        updated = replace(chain, base_size=prepared.size, base_checksum=prepared.checksum)
+        draft = draft.replace_chain(chain, updated)
+    folder.write_catalogue(draft)
+    spare.save(prepared)
+
+
+def _use_prepared_base(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
+    """Move a volume's points to their prepared base, if that is intact. This reads no file."""
+    purpose = folder.spare_purpose(copy.folder.name, spare.volume)
+    if purpose is None or (prepared := spare.load(purpose)) is None:
+        return
+    source = folder.path / purpose.frozen_base if purpose.frozen_base else spare.data
+    if prepared.checksum != trees.volume_checksum(source, spare.volume):
+        return
+    base = purpose.frozen_base or delta_file.random_name()
+    folder.write_catalogue(_rebase(folder.draft(), copy, spare.volume, base, prepared))
+    if not purpose.frozen_base:
+        source.rename(folder.path / base)
+        files.sync_folder(folder.path)
+
+
 def _adopt(folder: PointFolder, copy: CopyStore) -> None:
     """Make the copy itself the base of its points, by one rename."""
-    _drop_unusable(folder)
+    drop_invalid_points(folder)
     draft = folder.draft()
     base = delta_file.random_name()
     for volume in [each.volume.name for each in draft.attached_to(copy.folder.name)]:
-        for chain in _frozen_chains(draft, volume):
+        for chain in draft.frozen_chains(volume):
             changes = trees.differences(folder.base_of(chain), copy.data, volume, folder.store)
             draft = draft.replace_chain(chain, folder.preserve(chain, changes, copy.pending_growth))
         draft = _rebase(draft, copy, volume, base)
@@ -79,7 +133,10 @@ def _adopt(folder: PointFolder, copy: CopyStore) -> None:
 
 
 def _keep_what_fits(
-    folder: PointFolder, copy: CopyStore, detach: Callable[[PointFolder, CopyStore], None]
+    points: store.PointStore,
+    folder: PointFolder,
+    copy: CopyStore,
+    detach: Callable[[PointFolder, CopyStore], None],
 ) -> None:
     name = copy.folder.name
     volumes = folder.saved.volumes_of(name, copy.snapshot)
@@ -88,6 +145,8 @@ def _keep_what_fits(
             detach(folder, copy)
         except STORAGE_ERRORS as error:
             folder.remove_unused()
+            if copy_store.is_out_of_space(error) and points.give_up_spares():
+                continue
             draft = folder.draft()
             if isinstance(error, DamagedDeltaError):
                 draft = draft.drop_delta(error.name)
@@ -102,37 +161,41 @@ def _keep_what_fits(
     folder.save(folder.trim(folder.draft(), volumes))
 
 
-def _drop_unusable(folder: PointFolder) -> None:
+def drop_invalid_points(folder: PointFolder) -> None:
     folder.save(store.drop_changed_bases(folder, store.drop_unusable(folder, folder.draft())))
 
 
-def _frozen_chains(draft: Catalogue, volume: str) -> list[Chain]:
-    return [each for each in draft.chains_of({volume}) if each.base]
-
-
 def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
-    """Make a frozen base equal to the copy. Its points are valid wherever this is interrupted."""
-    draft = folder.draft()
-    chains = _frozen_chains(draft, volume)
-    base = folder.base_of(chains[0])
-    spared = copy.pending_growth
+    """Make a frozen base equal to the copy."""
+    base = folder.base_of(folder.saved.frozen_chains(volume)[0])
     differences = trees.differences(base, copy.data, volume, folder.store)
-    spool = delta_file.append_records(folder.path, Delta(), differences, spared)
+    spool = delta_file.append_records(folder.path, Delta(), differences, copy.pending_growth)
+    _change_base(folder, volume, folder.path, spool, copy.pending_growth)
+
+
+def _change_base(
+    folder: PointFolder, volume: str, spool_folder: Path, spool: Delta, spared: Growth
+) -> None:
+    """Apply changes to a frozen base. Its points are valid wherever this is interrupted."""
+    draft = folder.draft()
+    chains = draft.frozen_chains(volume)
 
     def changes() -> Iterator[Operation]:
-        return (e for e in delta_file.read_records(folder.path, spool) if not isinstance(e, Cut))
+        return (e for e in delta_file.read_records(spool_folder, spool) if not isinstance(e, Cut))
 
     for chain in chains:
         preserved = folder.preserve(chain, changes(), spared)
         draft = draft.replace_chain(chain, replace(preserved, base_checksum=None))
     folder.write_catalogue(draft)
-    TreeWriter(base, spared).apply(changes())
+    TreeWriter(folder.base_of(chains[0]), spared).apply(changes())
 
 
-def _rebase(draft: Catalogue, copy: CopyStore, volume: str, base: str) -> Catalogue:
-    """Move a volume's chains to a base that equals the copy, as soon as its folder exists."""
-    size = trees.volume_size(copy.data, volume)
-    checksum = trees.volume_checksum(copy.data, volume)
+def _rebase(
+    draft: Catalogue, copy: CopyStore, volume: str, base: str, prepared: PreparedBase | None = None
+) -> Catalogue:
+    """Move a volume's chains to a base, once its folder exists. By default it equals the copy."""
+    size = prepared.size if prepared else trees.volume_size(copy.data, volume)
+    checksum = prepared.checksum if prepared else trees.volume_checksum(copy.data, volume)
     for chain in draft.chains_of({volume}):
         if chain.base or chain.is_attached_to(copy.folder.name):
             moved = replace(chain, next_base=base, base_size=size, base_checksum=checksum)

@@ -1,9 +1,10 @@
 """The restore points of all deployments on a device: listing, expiry and making room."""
 
 import threading
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -11,19 +12,21 @@ from edge.units import HOUR
 from node.replication import restore_points
 from node.replication.engine import copy_store
 from node.replication.engine.applier import sync_file_system
-from node.replication.engine.copy_store import CopyStore, Growth
+from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError
 from node.replication.engine.jobs import MESSAGE_MAX_BYTES, POINTS_FOLDER, PointInfo
 from node.replication.engine.points import catalogue, trees
 from node.replication.engine.points.catalogue import Catalogue, Chain
 from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
+from node.replication.engine.points.spare import ROOM_TO_KEEP
 
 CLOCK_INTERVAL = HOUR
 """Seconds between two writes of an idle catalogue, and between two checks of the frozen bases."""
 LISTING_MAX_BYTES = MESSAGE_MAX_BYTES - 4096
+ResultT = TypeVar("ResultT")
 
 
 class PointStore:
-    """Methods raise `STORAGE_ERRORS`. Listing and making room never wait for another job."""
+    """Methods raise `STORAGE_ERRORS`. Listing and making room never wait for a sync or export."""
 
     def __init__(self, store: Path) -> None:
         self._store = store
@@ -56,6 +59,7 @@ class PointStore:
 
     def list_points(self) -> tuple[PointInfo, ...]:
         """Drop the points that have expired, are unusable or lack space, and list the others."""
+        self.give_up_spares_if_low()
         for folder in self._all_folders():
             with folder.locked(can_wait=False) as is_locked:
                 if is_locked:
@@ -64,6 +68,28 @@ class PointStore:
             guards = {point for each in self._all_folders() for point in _guarding_points(each)}
             self.make_room(Growth(), guards)
         return _fit_in_message([each.draft() for each in self._all_folders()])
+
+    def give_up_spares(self) -> bool:
+        """Delete the bases that only make takeovers quick; return whether that freed any space."""
+        spares = [e for folder in self._all_folders() for e in folder.spares() if e.takes_space]
+        for spare in spares:
+            spare.give_up()
+        if spares:
+            sync_file_system(self._store)  # Btrfs frees the space only then
+        return any(not each.takes_space for each in spares)
+
+    def give_up_spares_if_low(self) -> None:
+        if self._store.is_dir() and not copy_store.has_space(self._store, ROOM_TO_KEEP):
+            self.give_up_spares()
+
+    def retry_without_spares(self, write: Callable[[], ResultT]) -> ResultT:
+        """Call a function, and again if it lacked space that the spare bases were taking."""
+        try:
+            return write()
+        except NoSpaceError:
+            if not self.give_up_spares():
+                raise
+        return write()
 
     def make_room(self, growth: Growth, spared: Collection[str] = ()) -> None:
         """Drop points, except the ``spared`` IDs, until a copy can grow; none if that is futile."""
@@ -74,10 +100,12 @@ class PointStore:
     def drop_least_valuable(
         self, own: PointFolder | None = None, spared: Collection[str] = ()
     ) -> bool:
-        """Drop one point for lack of space, and return whether there was one.
+        """Drop the spare bases, or else one point, and return whether there was anything to drop.
 
         Points that take no space are kept, except in ``own``, where they are about to grow.
         """
+        if self.give_up_spares():
+            return True
         candidates = [
             (rank, folder is own, stored, point, folder)
             for folder in self._all_folders()

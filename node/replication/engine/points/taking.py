@@ -39,7 +39,7 @@ class PointTaker:
     def receive(self, encoded: bytes, batch: list[Operation]) -> None:
         """Store a batch of changes; on a full disk, at the expense of restore points."""
         try:
-            self._copy.receive(encoded, batch)
+            self._points.retry_without_spares(lambda: self._copy.receive(encoded, batch))
         except NoSpaceError as error:
             if self._guard(self._folder.draft().drop_outdated(self._name, self._copy.snapshot)):
                 raise StoreError(f"{NO_POINT}: {error}") from error
@@ -77,6 +77,9 @@ class PointTaker:
                 self._drop_damaged(error)
                 continue
             except STORAGE_ERRORS as error:
+                self._folder.remove_unused()
+                if copy_store.is_out_of_space(error) and self._points.give_up_spares():
+                    continue
                 raise StoreError(f"{NO_POINT}: {point_folder.describe_loss(error)}") from error
             raise StoreError(f"{NO_POINT}: {catalogue.TOO_LARGE}")
         return False

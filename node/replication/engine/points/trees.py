@@ -1,4 +1,4 @@
-"""Reads, measures and copies a volume that nothing is writing to. Links are never followed."""
+"""Reads, measures and copies a volume of the store. Links are never followed."""
 
 import hashlib
 import os
@@ -89,7 +89,10 @@ def entries(base: Path, volume: str) -> Iterator[TreeEntry]:
 def exists(base: Path, path: bytes) -> bool:
     *folders, name = path.split(b"/")
     with ExitStack() as stack:
-        parent = stack.enter_context(open_folder(base))
+        try:
+            parent = stack.enter_context(open_folder(base))
+        except FileNotFoundError:
+            return False
         for folder in folders:
             entry = stack.enter_context(open_child(parent, folder))
             if entry is None or entry.shape.kind != "folder":
@@ -153,12 +156,17 @@ def volume_digest(base: Path, volume: str) -> bytes:
     return total.to_bytes(DIGEST_BYTES)
 
 
-def differences(old: Path, new: Path, volume: str, scratch: Path) -> Iterator[Operation]:
+def differences(
+    old: Path, new: Path, volume: str, scratch: Path, check: Callable[[], None] = lambda: None
+) -> Iterator[Operation]:
     """Yield the changes that make a volume in folder ``old`` equal to that in ``new``."""
     with closing(CopyIndex(scratch)) as index, open_folder(old) as root:
-        index.add_listing(reading.list_copy(root, names={volume.encode()}))
+        with closing(reading.list_copy(root, names={volume.encode()})) as listing:
+            for item in listing:
+                check()
+                index.add_listing([item])
         volumes = {volume: str(new / volume)} if (new / volume).is_dir() else {}
-        yield from ScanPass(index, lambda: None, keeps_set_id=True).changes(volumes)
+        yield from ScanPass(index, check, keeps_set_id=True).changes(volumes)
 
 
 class TreeWriter(NamedTuple):

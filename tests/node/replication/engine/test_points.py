@@ -4,7 +4,7 @@ import os
 import shutil
 import threading
 import time
-from itertools import count
+from itertools import count, product
 
 import msgspec
 import pytest
@@ -20,12 +20,13 @@ from node.replication.restore_points import NO_POINT
 from tests.support.file_changes import CHANGES, apply_changes
 from tests.support.labs import wait
 from tests.support.replication import COPY_NAME, EXPORT_NAME, VOLUME, change_times, snapshot, tree
-from tests.support.restore_points import History, killed_after, new_history
+from tests.support.restore_points import History, killed_after, limit_disk, new_history
 
 BLOCK = 4096
 SIZE = 32 * BLOCK
 EVENTS = st.sampled_from(("", "", "precopy", "restart", "promote", "delete", "freeze", "demote"))
-STEPS = st.tuples(CHANGES, st.sampled_from(("", "boot", "boot", "update")), st.booleans(), EVENTS)
+REASONS = st.sampled_from(("", "", "boot", "boot", "update"))
+STEPS = st.tuples(CHANGES, REASONS, st.booleans(), st.booleans(), EVENTS)
 
 
 @pytest.fixture
@@ -48,17 +49,6 @@ def export_problem(history: History, point: str) -> str:
     return result.problem
 
 
-def limit_disk(monkeypatch, history: History, room: int) -> None:
-    """Report a disk with ``room`` bytes above the reserve, which the points use and free."""
-    total = copy_store.RESERVED_BYTES + history.stored_bytes() + room
-
-    def statvfs(_):
-        free = total - history.stored_bytes()
-        return os.statvfs_result((1, 1, total, free, free, 0, 0, 0, 0, 255))
-
-    monkeypatch.setattr(os, "statvfs", statvfs)
-
-
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @settings(suppress_health_check=[HealthCheck.too_slow])
@@ -71,11 +61,13 @@ def test_points_keep_their_state_through_random_changes(first, steps, compacts):
         pair = history.pair
         apply_changes(pair.volume, first)
         history.sync()
-        for changes, reason, is_retry, event in steps:
+        for changes, reason, is_retry, prepares, event in steps:
             apply_changes(pair.volume, changes)
             pair.receive_options = {"freezes_points": event == "freeze"}
             mode = "precopy" if event in {"precopy", "freeze"} else "snapshot"
             history.sync(reason, is_retry=is_retry, mode=mode)
+            if prepares:
+                pair.receiver.prepare()
             if event == "restart":
                 pair.receiver.restart()
             elif event == "promote":
@@ -95,8 +87,16 @@ def test_points_keep_their_state_through_random_changes(first, steps, compacts):
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("has_frozen_base", [False, True])
-@pytest.mark.parametrize("job", [None, jobs.MarkJob(None), jobs.DeleteJob()], ids=repr)
-def test_points_survive_an_interruption_at_each_step(job, has_frozen_base):
+@pytest.mark.parametrize(
+    ("job", "is_prepared"),
+    [
+        (None, False),
+        (jobs.PrepareJob(), False),
+        *product((jobs.MarkJob(None), jobs.DeleteJob()), (False, True)),
+    ],
+    ids=repr,
+)
+def test_points_survive_an_interruption_at_each_step(job, is_prepared, has_frozen_base):
     for steps in count():
         with new_history() as history:
             pair = history.pair
@@ -109,6 +109,8 @@ def test_points_survive_an_interruption_at_each_step(job, has_frozen_base):
             kept.add(history.sync("boot"))
             (pair.volume / "removed").rename(pair.volume / "added")
             history.sync("boot", is_retry=True)
+            if is_prepared:
+                pair.receiver.prepare()
             before = tree(pair.volume)
             os.truncate(pair.volume / "file", 5000)
             pair.note_boot(is_retry=True)
@@ -119,6 +121,8 @@ def test_points_survive_an_interruption_at_each_step(job, has_frozen_base):
             pair.receiver.inspect()
             assert kept < set(history.verified()), steps
             history.sync()
+            if steps % 2:
+                pair.receiver.prepare()
             history.promote()
             assert kept < set(history.verified()), steps
             assert not history.dropped()

@@ -53,11 +53,12 @@ def test_the_recovery_time_includes_a_longer_failure_timeout():
     assert "53 s" in result.prospects[0].text
 
 
-def test_states_the_loss_and_the_recovery_time():
+def test_states_the_loss_the_recovery_time_and_the_space():
     settings = Replicate(every=20, failover_after=40, max_lag=100)
-    summary, split, not_a_backup = preview(replicated(replicate=settings)).prospects
+    summary, split, space, not_a_backup = preview(replicated(replicate=settings)).prospects
     assert all(each in summary.text for each in ("20 s", "43 s", "100 s"))
     assert "strict" in split.text
+    assert "3 times" in space.text
     assert "edgectl volumes backup" in not_a_backup.text
 
 
@@ -79,7 +80,7 @@ def test_no_recovery_is_promised_without_a_standby():
 
 
 def test_without_failover_it_names_the_promote_command():
-    summary, _ = preview(replicated(failover="none")).prospects
+    summary, *_ = preview(replicated(failover="none")).prospects
     assert "edgectl volumes promote notes/data@NODE" in summary.text
 
 

@@ -1,0 +1,98 @@
+"""The folder in which a standby prepares the base that a volume's points need after a takeover.
+
+No point depends on it until then, so it can be deleted at any time. Release 0.4.0 deletes it too,
+like everything else that the catalogue does not refer to.
+"""
+
+import shutil
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from edge.errors import StoreError
+from edge.units import HOUR, MIB
+from node.device.state_files import StateFile, StateFolder
+from node.replication.engine import copy_store, snapshots
+from node.replication.engine.copy_store import Growth
+from node.replication.engine.jobs import DATA_FOLDER
+from node.replication.engine.points.delta_file import Delta
+
+FOLDER_PREFIX = "spare-"
+SPOOL_FILE = "changes"
+ROOM_TO_KEEP = Growth(1024 * MIB - copy_store.RESERVED_BYTES, 10_000)
+"""Spares leave 1 GiB free for workloads and image pulls, which cannot ask for the space."""
+ROOM_TO_CREATE = Growth(ROOM_TO_KEEP.size + 512 * MIB, 2 * ROOM_TO_KEEP.inodes)
+RETRY_DELAY = 6 * HOUR
+"""Seconds until a spare that was given up is written again, which limits the wear of flash."""
+
+
+class Purpose(Struct, frozen=True):
+    """What a base is prepared for. It is outdated when any of this changes."""
+
+    copy: str
+    point: str
+    """The ID of the newest point that is attached to the copy."""
+    created_at: float
+    frozen_base: str
+    """The volume's frozen base, which is used in place of a second one; "" if there is none."""
+
+
+class PreparedBase(Struct, frozen=True):
+    """Describes a complete, durable base."""
+
+    purpose: Purpose
+    size: int
+    checksum: int
+
+
+class PendingChanges(Struct, frozen=True):
+    """The changes that prepare a frozen base, if it still has ``checksum``."""
+
+    purpose: Purpose
+    checksum: int
+    spool: Delta
+
+
+PREPARED_FILE = StateFile("prepared.json", PreparedBase, on_damage="ignore")
+
+
+class Spare:
+    """Files are changed only under ``lock``, whose holder must not wait for another lock."""
+
+    def __init__(self, points: Path, volume: str) -> None:
+        self.volume = volume
+        self.path = points / f"{FOLDER_PREFIX}{volume}"
+        self.data = self.path / DATA_FOLDER
+        self.lock = threading.RLock()
+        self.pending: PendingChanges | None = None
+        self.is_preparing = False
+        self.is_cancelled = False
+        self.retry_at = 0.0
+        """In seconds since boot."""
+
+    @property
+    def takes_space(self) -> bool:
+        return self.data.exists() or (self.path / SPOOL_FILE).exists()
+
+    def load(self, purpose: Purpose) -> PreparedBase | None:
+        prepared = StateFolder(self.path).load(PREPARED_FILE)
+        return prepared if prepared and prepared.purpose == purpose else None
+
+    def save(self, prepared: PreparedBase | None) -> None:
+        StateFolder(self.path).save(PREPARED_FILE, prepared)
+
+    def discard(self) -> None:
+        """Stop a preparation, and delete the folder."""
+        self.is_cancelled = True
+        with self.lock:
+            self.is_cancelled = False
+            self.pending = None
+            with suppress(StoreError):  # a partly deleted base also fails its checksum
+                self.save(None)
+            shutil.rmtree(self.path, ignore_errors=True)
+
+    def give_up(self) -> None:
+        self.retry_at = snapshots.seconds_since_boot() + RETRY_DELAY
+        self.discard()
