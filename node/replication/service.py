@@ -77,7 +77,7 @@ class ReplicationService(OptionalService):
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
         )
         self.points = PointMonitor(self.coordinator, self.require, self.spawn)
-        self._pruner = TailPruner(self.coordinator, self.volumes, on_volumes_changed)
+        self._pruner = TailPruner(self.coordinator, self.volumes, on_volumes_changed, self.require)
 
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         return self.coordinator.annotate(statuses)
@@ -259,9 +259,8 @@ class ReplicationService(OptionalService):
     async def _make_room_for_points(self, unit: Unit) -> None:
         """Free the space for the base that restore points need once their copy is promoted."""
         with suppress(EdgeError):  # the takeover matters more
-            own = (e for e in await self.points.list_points() if e.deployment == unit.deployment)
-            sizes = {e.volume: e.size for e in own if e.volume in unit.volumes and not e.dropped}
-            await self._pruner.make_room(tails.MIN_FREE.size + tails.HEADROOM + sum(sizes.values()))
+            needed = (await self.require(unit.key, jobs.CloneSizeJob())).needed_bytes
+            await self._pruner.make_room(tails.MIN_FREE.size + tails.HEADROOM + needed)
 
     async def _compare(self, unit: Unit, order: orders.CompareOrder) -> OrderResult:
         local = podman_volumes.unit_volumes(await self.volumes.listing(), unit)

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from msgspec import Struct, field
@@ -16,6 +16,7 @@ from node.disk.reserve import Reserve
 from node.disk.rules import DiskStats, Space
 from node.replication import tails
 from node.replication.coordinator import DataCoordinator
+from node.replication.engine.jobs import POINTS_FOLDER, DropSparesJob, Job
 from node.replication.podman_volumes import PodmanVolumes
 from node.replication.tails import StoredTail
 
@@ -32,6 +33,7 @@ class TailPruner(Struct):
     coordinator: DataCoordinator
     volumes: PodmanVolumes
     on_removed: Callable[[], None]
+    run_job: Callable[[str, Job], Awaitable[object]]
     is_watching: bool = False
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -53,6 +55,9 @@ class TailPruner(Struct):
         """Remove tails until the usual space and ``free_bytes`` are free; return if they are."""
         async with self._lock:
             try:
+                if self._stored_tails() and not await self._has_room(free_bytes):
+                    with suppress(EdgeError):  # a full disk must be freed even without the process
+                        await self.run_job(POINTS_FOLDER, DropSparesJob())
                 for tail in self._stored_tails():
                     is_begun = tail.status.id == self.coordinator.tail_log.removing
                     if is_begun or not await self._has_room(free_bytes):

@@ -101,6 +101,14 @@ class PrepareJob(Struct, frozen=True, tag=True):
     """
 
 
+class DropSparesJob(Struct, frozen=True, tag=True):
+    """Free the space that any `PrepareJob` has taken. No restore point is lost."""
+
+
+class CloneSizeJob(Struct, frozen=True, tag=True):
+    """Return the space that the copy's restore points still need for its promotion."""
+
+
 class ExportJob(Struct, frozen=True, tag=True):
     """Write volumes of a restore point, or of the copy in folder ``copy``, to the job's folder."""
 
@@ -143,6 +151,7 @@ class DeleteJob(Struct, frozen=True, tag=True):
     """Whether to delete the restore points of its volumes too."""
 
 
+SpareJob = PrepareJob | DropSparesJob | CloneSizeJob
 MaintenanceJob = InspectJob | RenameJob | MarkJob | DeleteJob | RegroupJob
 Job = (
     SendJob
@@ -151,7 +160,7 @@ Job = (
     | CheckJob
     | CompareJob
     | PointsJob
-    | PrepareJob
+    | SpareJob
     | ExportJob
     | MaintenanceJob
 )
@@ -213,6 +222,8 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     """For `CheckJob`: the volumes that had files in the previous marker, and have none."""
     is_unchanged: bool = False
     """For `CompareJob`."""
+    needed_bytes: int = 0
+    """For `CloneSizeJob`."""
     points: tuple[PointInfo, ...] = ()
     """For `PointsJob`; the oldest comes first."""
     volumes: tuple[VolumeSpec, ...] = ()

@@ -87,7 +87,7 @@ class JobRunner:
         with ExitStack() as stack:
             for each in self._sockets:
                 stack.enter_context(each)
-            if not isinstance(self._job, jobs.PointsJob | jobs.PrepareJob):
+            if not isinstance(self._job, jobs.PointsJob | jobs.SpareJob):
                 stack.enter_context(self._state.lock)
             try:
                 result = self._perform()
@@ -120,8 +120,8 @@ class JobRunner:
             return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
-        if isinstance(job, jobs.PrepareJob):
-            return self._prepare()
+        if isinstance(job, jobs.SpareJob):
+            return self._manage_spares(job)
         if isinstance(job, jobs.CheckJob | jobs.CompareJob | jobs.PointsJob | jobs.ExportJob):
             return self._query(job)
         state.copy.token = b""
@@ -183,9 +183,14 @@ class JobRunner:
             )
             return JobResult(is_unchanged=markers.is_unchanged(self._store.folder, job, scan))
 
-    def _prepare(self) -> JobResult:
+    def _manage_spares(self, job: jobs.SpareJob) -> JobResult:
+        if isinstance(job, jobs.DropSparesJob):
+            self._store.points.give_up_spares()
+            return JobResult()
         copy = self._state.copy.store
         folder = self._store.points.folder_of(copy)
+        if folder and isinstance(job, jobs.CloneSizeJob):
+            return JobResult(needed_bytes=preparing.clone_size(folder, copy))
         if folder and self._state.preparation_lock.acquire(blocking=False):
             try:
                 preparing.prepare(folder, copy)

@@ -41,6 +41,17 @@ def prepare(folder: PointFolder, copy: CopyStore) -> None:
                 _prepare_volume(folder, copy, spare, purpose)
 
 
+def clone_size(folder: PointFolder, copy: CopyStore) -> int:
+    """Return 0 if all bases are prepared. Otherwise all count, as making room drops the spares."""
+    volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
+    for spare in map(folder.spare, volumes):
+        purpose = folder.spare_purpose(copy.folder.name, spare.volume)
+        is_under_way = spare.is_preparing and spare.path.exists()
+        if not (purpose and (is_under_way or spare.load(purpose))):
+            return sum(trees.volume_size(copy.data, each) for each in volumes)
+    return 0
+
+
 def _prepare_volume(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purpose) -> None:
     spare.is_preparing = True
     try:

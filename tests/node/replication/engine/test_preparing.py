@@ -185,6 +185,15 @@ def test_the_spare_gives_way_before_a_job_or_a_point(history, point, monkeypatch
     assert (pair.receiver.spares(), history.dropped()) == ([], {})
 
 
+def test_a_promotion_needs_space_only_without_a_spare(history, point):
+    receiver = history.pair.receiver
+    receiver.prepare()
+    assert receiver.run(jobs.CloneSizeJob()).needed_bytes == 0
+    receiver.run(jobs.DropSparesJob(), jobs.POINTS_FOLDER)
+    assert receiver.run(jobs.CloneSizeJob()).needed_bytes == SIZE
+    assert (receiver.spares(), history.verified()) == ([], [point])
+
+
 @pytest.mark.usefixtures("point")
 def test_the_spare_is_deleted_with_the_last_point(history):
     history.pair.receiver.prepare()
