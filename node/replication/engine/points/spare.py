@@ -21,9 +21,9 @@ from node.replication.engine.points.delta_file import Delta
 
 FOLDER_PREFIX = "spare-"
 SPOOL_FILE = "changes"
-ROOM_TO_KEEP = Growth(1024 * MIB - copy_store.RESERVED_BYTES, 10_000)
-"""Spares leave 1 GiB free for workloads and image pulls, which cannot ask for the space."""
-ROOM_TO_CREATE = Growth(ROOM_TO_KEEP.size + 512 * MIB, 2 * ROOM_TO_KEEP.inodes)
+ROOM_TO_KEEP = Growth(1280 * MIB - copy_store.RESERVED_BYTES, 10_000)
+"""For workloads and image pulls, which cannot ask for space. `disk-filling` fires at 1 GiB."""
+ROOM_TO_CREATE = Growth(ROOM_TO_KEEP.size + 256 * MIB, 2 * ROOM_TO_KEEP.inodes)
 RETRY_DELAY = 6 * HOUR
 """Seconds until a spare that was given up is written again, which limits the wear of flash."""
 
