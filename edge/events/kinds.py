@@ -130,7 +130,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "device", "A container or image operation succeeded, but Podman printed a message."
     ),
     "replication": EventKind(
-        "device", "Data moved, failed to move, was taken over from a copy, or was kept as diverged."
+        "device",
+        "Data moved, failed to move, was taken over from a copy, or was kept as diverged; or a tail"
+        " was removed for lack of space.",
     ),
     "renewed": EventKind("device", "The device's certificate was renewed."),
     "restarted": EventKind("device", "A container exited and was restarted."),

@@ -226,6 +226,12 @@ EXHAUSTIVE_PARTS = {
     "replication-mixed": Part(
         20, "replication with devices of 0.3.0", integration("replication_upgrade"), REPLICATION
     ),
+    "replication-tails": Part(
+        20,
+        "repeated failovers on small disks, and with devices of 0.4.0",
+        integration("replication_tails replication_tails_upgrade"),
+        REPLICATION,
+    ),
     "volume-versions": Part(
         20,
         "restore points, promotions and restores",
@@ -380,10 +386,14 @@ EXHAUSTIVE_PARTS = {
     ),
     "upgrade": Part(
         28,
-        "upgrades from earlier releases, and installation with pip",
-        integration(
-            "upgrade upgrade_loop device_downgrade site_version_skew install pip distribution"
-        ),
+        "upgrades from each earlier release",
+        integration("upgrade"),
+        ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store"),
+    ),
+    "version-skew": Part(
+        15,
+        "downgrades, mixed sites, and installation with pip",
+        integration("upgrade_loop device_downgrade site_version_skew install pip distribution"),
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "compatibility": Part(

@@ -1,12 +1,19 @@
 """Lagging copies and diverged volumes in alerts, metrics, the dashboard and `doctor`."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge.ctl.deploy.revisions import overrides
 from edge.documents import schemas
 from edge.health import Kind
 from edge.model import Volume, VolumeStatus
-from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
+from edge.model.replication import (
+    REPLICATION_FEATURE,
+    CopyStatus,
+    DataStatus,
+    Replicate,
+    TailStatus,
+)
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
 from hub.dashboard.parts import attention
@@ -224,3 +231,25 @@ def test_unapproved_devices_need_attention_only_where_a_copy_is_missing(has_copy
     taken = snapshot.take_snapshot(fleet.state, snapshot.DashboardExtras(), LATER)
     assert bool(taken.unapproved_devices) != has_copy
     assert any(each.href == "/enrol" for each in attention.list_items(taken)) != has_copy
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize("age", [None, 5.0])
+def test_tail_is_advisory_until_a_copy_is_current(age, is_removed):
+    fleet = ReplicatingFleet(primary(age))
+    tail = TailStatus(id="a", deployment="notes", volume=DIVERGED.volume, is_removed=is_removed)
+    stored = () if is_removed else (replace(DIVERGED, divergence="tail"),)
+    fleet.reported["n2"] = {"volumes": stored, "tails": (tail,)}
+    fleet.settle()
+    (problem,) = fleet.problems("data-left-behind")
+    assert (problem.is_advisory, problem.is_over) == (True, age is not None)
+
+
+@pytest.mark.parametrize(
+    ("divergence", "is_advisory"), [("replaced", True), ("", False), ("new", False)]
+)
+def test_only_data_that_nobody_chose_to_give_up_is_critical(divergence, is_advisory):
+    fleet = ReplicatingFleet(primary())
+    fleet.reported["n2"] = {"volumes": (replace(DIVERGED, divergence=divergence),)}
+    fleet.settle()
+    assert [each.is_advisory for each in fleet.problems("data-left-behind")] == [is_advisory]
