@@ -13,7 +13,7 @@ from edge.api import doc
 from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus
-from edge.model.replication import CopyStatus, DataStatus, TailStatus
+from edge.model.replication import CopyStatus, DataStatus, EpochStatus, TailStatus
 from edge.names import Counter
 
 NODE_STATES = (
@@ -56,6 +56,10 @@ class CopyStatusRow(CopyStatus, frozen=True, forbid_unknown_fields=False):
     """A standby's copy; ``age`` is in seconds, and null until the first sync is complete."""
 
 
+class EpochStatusRow(EpochStatus, frozen=True, forbid_unknown_fields=False):
+    """A part of some data's history, by which the hub recognises a restored disk."""
+
+
 class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
     """A diverged volume with the last ``lag`` seconds of writes before a takeover."""
 
@@ -65,6 +69,7 @@ class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
 
     slots: Annotated[tuple[str, ...], doc("the replicas that use the volumes")]
     copies: Annotated[tuple[CopyStatusRow, ...], Meta(max_length=8)] = ()
+    lineage: tuple[EpochStatusRow, ...] = ()
 
 
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):

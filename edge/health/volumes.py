@@ -156,8 +156,10 @@ def _is_ahead(other: DataStatus, original: DataStatus) -> bool:
     generation = max(other.generation, other.lineage_generation)
     if generation != original.lineage_generation or other.role != "copy":
         return generation > original.lineage_generation
-    known = dict(sorted(original.lineage))
-    return any(sync > known.get(epoch, -1) for epoch, sync in other.lineage)
+    return not all(
+        any(own.epoch == copied.epoch and own.sync >= copied.sync for own in original.lineage)
+        for copied in other.lineage
+    )
 
 
 def _is_at_standby_limit(device: NodeRow, deployment: str, names: Iterable[str]) -> bool:

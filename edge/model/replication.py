@@ -57,6 +57,13 @@ class TailStatus(Value, frozen=True):
     """Whether the device has removed it for lack of space."""
 
 
+class EpochStatus(Value, frozen=True):
+    """A hash of an epoch in some data's history, and the last of its syncs that the data has."""
+
+    epoch: Counter
+    sync: Counter = 0
+
+
 class CopyStatus(Value, frozen=True):
     """A standby's copy, as seen by the device that has the original."""
 
@@ -115,8 +122,8 @@ class DataStatus(Value, frozen=True):
     """For the original: the last revision before which a sync was marked as a restore point."""
     marked_lag: Seconds | None = None
     """That sync's age at the update: 0 if made for it, None if unknown or there is no copy."""
-    lineage: Annotated[tuple[tuple[Counter, Counter], ...], Meta(max_length=64)] = ()
-    """Hashes of epochs, each with its last sync that the data contains. A copy reports its own.
+    lineage: Annotated[tuple[EpochStatus, ...], Meta(max_length=64)] = ()
+    """The data's epochs, hashed with ``lineage_generation``. A copy reports only its last.
 
     An original reports all, but only while it runs without an answer from some neighbour.
     """

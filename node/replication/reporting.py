@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from edge import conditions
 from edge.model import Condition, ReplicaStatus
-from edge.model.replication import DataStatus
+from edge.model.replication import DataStatus, EpochStatus
 from node.replication import notices
 from node.replication.inputs import UnitInput
 from node.replication.lineage import Position, epoch_hash
@@ -146,7 +146,7 @@ def without_progress(status: DataStatus) -> DataStatus:
     return replace(
         status,
         copies=tuple(replace(each, age=each.age and 1.0) for each in status.copies),
-        lineage=tuple((epoch, 0) for epoch, _ in status.lineage),
+        lineage=tuple(replace(each, sync=0) for each in status.lineage),
     )
 
 
@@ -186,7 +186,10 @@ def _with_lineage(status: DataStatus, machine: UnitMachine, record: UnitRecord) 
         positions = [*lineage.ancestors, Position(lineage.epoch, record.sync)]
     else:
         return status
-    hashed = tuple((epoch_hash(lineage.generation, each.epoch), each.sync) for each in positions)
+    hashed = tuple(
+        EpochStatus(epoch=epoch_hash(lineage.generation, each.epoch), sync=each.sync)
+        for each in positions
+    )
     return replace(status, lineage=hashed, lineage_generation=lineage.generation)
 
 
