@@ -53,6 +53,8 @@ class ExtensionRound(Struct, kw_only=True):
     def count(self, grant: LeaseGranted, device: str, voters: frozenset[str]) -> None:
         if (grant.round, grant.term) != (self.request.round, self.request.term):
             return
+        if grant.has_older_list:
+            return  # that voter could form a majority with a removed one, which is not asked
         self.granted.add(device)
         if self.granted >= voters:
             self.holder.until = max(self.holder.until, self.sent_at + self.request.lease)

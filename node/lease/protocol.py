@@ -114,6 +114,8 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     is_uninformed: bool = False
     """Whether the voter may have missed an extended lease; older releases ignore this."""
     copy_note: CopyNote | None = None
+    has_older_list: bool = False
+    """Whether the voter lacks the requester's list of voters; False from releases up to 0.4.0."""
 
 
 class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
@@ -285,12 +287,19 @@ class Voter(Struct, kw_only=True):
             # The time starts again, because the other voters may only just have got the last list.
             if self.is_uninformed(now) or self._is_joining(version, members):
                 self.mark_uninformed(now)
-            elif self._has_just_joined:
-                # Until now, voters that got the last list late could extend without this device.
-                self.start_survey(now)
+            self._survey_after_joining(now)
             self._has_just_joined = self.me not in self.voters or self._is_joining(version, members)
         self.version = version
         self.voters = members
+
+    def _survey_after_joining(self, now: float) -> None:
+        """Start a survey at the first sign of the list after the one that added this device.
+
+        Until that list was signed, voters that got the last one late could extend a lease alone.
+        """
+        if self._has_just_joined:
+            self._has_just_joined = False
+            self.start_survey(now)
 
     def _is_joining(self, version: int, members: frozenset[str]) -> bool:
         """Return whether this device may be new to a changed list of voters."""
@@ -303,6 +312,9 @@ class Voter(Struct, kw_only=True):
 
     def receive(self, message: LeaseRequest, device: str, now: float) -> LeaseGranted | LeaseDenied:
         """Grant or deny a lease request from ``device``."""
+        has_older_list = self.version < message.voters
+        if has_older_list:
+            self._survey_after_joining(now)
         why, other = self._objection(message, device, now)
         if why:
             last = self.terms.get(message.slot, (0, ""))
@@ -318,7 +330,9 @@ class Voter(Struct, kw_only=True):
         kept = copy_notes.note_to_keep(self.copy_notes.pop(message.slot, None), message.copy_note)
         if kept:
             self.copy_notes[message.slot] = kept
-        return LeaseGranted(message.slot, message.term, message.round, note, is_uninformed, kept)
+        return LeaseGranted(
+            message.slot, message.term, message.round, note, is_uninformed, kept, has_older_list
+        )
 
     def _denial_duration(
         self, message: LeaseRequest, why: DenialReason, other: LeaseVote | None, now: float
