@@ -54,6 +54,12 @@ EXHAUSTIVE_PARTS = {
         ("sim-sites 1000",),
         (*FAILOVER, "edge/sim", "edge/placement", "hub/placement"),
     ),
+    "lease-search": Part(
+        5,
+        "every order of events in small lease scenarios",
+        ("unit-long tests/node/lease/test_search.py",),
+        ("node/lease",),
+    ),
     "sim-strict-1": Part(
         30, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
     ),

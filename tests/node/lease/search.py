@@ -1,0 +1,270 @@
+"""A breadth-first search of every order of a small scenario's events, over the real lease code.
+
+Each event happens at one of its instants, or never. A request that was sent stays deliverable, so
+it can be lost, delayed, reordered and duplicated. All clocks run at the same rate.
+"""
+
+import pickle
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from edge.documents import Voters
+from edge.names import Slot
+from edge.quorum import quorum_size
+from netmesh.gossip import RESTART_GRACE_MAX
+from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
+from node.lease.protocol import LeaseMessage, Voter
+
+SLOT = Slot("shop/db.1")
+LEASE = 4.0
+START = 1000.0
+"""The clock at a scenario's instant 0, when device ``a`` has just got the lease."""
+
+Action = Literal[
+    "request", "extend", "release", "adopt", "restart", "reboot", "restore", "damage", "power-off"
+]
+"""``adopt`` fetches the newest voter list. ``restore`` boots with the disk of instant 0."""
+
+
+class Event(NamedTuple):
+    device: str
+    action: Action
+    instants: tuple[int, ...]
+
+
+class VoterList(NamedTuple):
+    version: int
+    members: str
+    confirmed_off: str = ""
+    """The list is signed once these devices are off, instead of once a majority has the last."""
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """Devices are named by single letters."""
+
+    events: tuple[Event, ...]
+    lists: tuple[VoterList, ...] = (VoterList(1, "abc"),)
+    has_delayed_replies: bool = False
+    """Otherwise a reply arrives at once or is lost, which leaves far fewer states."""
+    has_long_delays: bool = True
+    """Otherwise a packet is lost unless it arrives before the next instant."""
+
+
+@dataclass(frozen=True)
+class Result:
+    states: int
+    holders: frozenset[str]
+    """The devices that held the lease in any state."""
+    overlap: tuple[str, ...]
+    """The shortest sequence of steps after which two devices hold the lease, if there is one."""
+
+
+class Packet(NamedTuple):
+    sender: str
+    recipient: str
+    message: LeaseMessage
+
+
+class State(NamedTuple):
+    instant: int
+    devices: tuple[int, ...]
+    """For each device, an index into `Search.managers`."""
+    packets: int
+    """A bit for each of `Search.packets` that was sent."""
+    events: int
+    """A bit for each event that can still happen."""
+    newest_list: int
+
+
+OFF = 0
+"""The index of the manager that stands for a device without power."""
+
+
+def set_bits(mask: int) -> Iterator[int]:
+    while mask:
+        index = mask.bit_length() - 1
+        mask ^= 1 << index
+        yield index
+
+
+class Search:
+    """Numbers the device states and packets, so that the lease code handles each input once."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.scenario = scenario
+        voters = "".join(each.members for each in scenario.lists)
+        self.names = sorted({"a", *voters, *(each.device for each in scenario.events)})
+        self.instants = sorted({at for each in scenario.events for at in each.instants})
+        self.managers = [LeaseManager(me="", voter=Voter(me=""))]
+        self.packets: list[Packet] = []
+        self._manager_numbers: dict[bytes, int] = {}
+        self._packet_numbers: dict[Packet, int] = {}
+        self._transitions: dict[tuple, tuple[int, int]] = {}
+        self._initial = self._set_up_site()
+
+    def run(self) -> Result:
+        devices = tuple(self._number_manager(self._initial[name]) for name in self.names)
+        first = State(self.instants[0], devices, 0, 2 ** len(self.scenario.events) - 1, 0)
+        parents: dict[State, State | None] = {first: None}
+        queue = deque([first])
+        all_holders: set[str] = set()
+        while queue:
+            state = queue.popleft()
+            holders = self._lease_holders(state)
+            all_holders.update(holders)
+            if len(holders) > 1:
+                return Result(len(parents), frozenset(all_holders), self._trace(state, parents))
+            for _, successor in self._successors(state):
+                if successor not in parents:
+                    parents[successor] = state
+                    queue.append(successor)
+        return Result(len(parents), frozenset(all_holders), ())
+
+    def _set_up_site(self) -> dict[str, LeaseManager]:
+        site = {name: LeaseManager(me=name, voter=Voter(me=name)) for name in self.names}
+        for manager in site.values():
+            self._apply_documents(manager, self.scenario.lists[0].version, 0.0)
+        for peer, request in request_lease(site["a"], START):
+            for _, reply in site[peer].receive("a", request, START):
+                site["a"].receive(peer, reply, START)
+        assert site["a"].held_leases(START)
+        return site
+
+    def _lease_holders(self, state: State) -> list[str]:
+        """A lease counts to its very end, because the guard needs the last seconds for the kill."""
+        holders = (self.managers[each].holders.get(SLOT) for each in state.devices)
+        return [each.me for each in holders if each and each.until > START + state.instant]
+
+    def _trace(self, state: State, parents: dict[State, State | None]) -> tuple[str, ...]:
+        steps = []
+        while parent := parents[state]:
+            step = next(step for step, after in self._successors(parent) if after == state)
+            steps.append(f"{state.instant} s: {step}")
+            state = parent
+        return tuple(reversed(steps))
+
+    def _successors(self, state: State) -> Iterator[tuple[object, State]]:
+        events = self.scenario.events
+        if state.instant < self.instants[-1]:
+            later = self.instants[self.instants.index(state.instant) + 1]
+            left = sum(1 << i for i in set_bits(state.events) if max(events[i].instants) >= later)
+            packets = state.packets if self.scenario.has_long_delays else 0
+            yield "time passes", state._replace(instant=later, packets=packets, events=left)
+        if self._can_sign_next_list(state):
+            yield "the next list is signed", state._replace(newest_list=state.newest_list + 1)
+        for index in set_bits(state.events):
+            event = events[index]
+            if state.instant in event.instants:
+                after, sent = self._apply(state, event.device, event.action)
+                left = state.events ^ 1 << index
+                yield event, after._replace(packets=state.packets | sent, events=left)
+        for index in set_bits(state.packets):
+            packet = self.packets[index]
+            after, replies = self._apply(state, packet.recipient, index)
+            if self.scenario.has_delayed_replies:
+                yield packet, after._replace(packets=state.packets | replies)
+                continue
+            yield packet, after
+            for reply in set_bits(replies):
+                yield (packet, self.packets[reply]), self._apply(after, packet.sender, reply)[0]
+
+    def _can_sign_next_list(self, state: State) -> bool:
+        """Return whether `edgectl` would change the voters now."""
+        current, *later = self.scenario.lists[state.newest_list :]
+        if not later:
+            return False
+        devices = dict(zip(self.names, state.devices, strict=True))
+        if later[0].confirmed_off:
+            return all(devices[name] == OFF for name in later[0].confirmed_off)
+        versions = [self.managers[devices[name]].voter.version for name in current.members]
+        return versions.count(current.version) >= quorum_size(len(versions))
+
+    def _apply(self, state: State, name: str, step: Action | int) -> tuple[State, int]:
+        """Give a device an event or a packet's number; return the state and the packets sent."""
+        position = self.names.index(name)
+        before = state.devices[position]
+        key = (before, step, state.instant, state.newest_list)
+        if key not in self._transitions:
+            self._transitions[key] = self._run_device(*key)
+        after, sent = self._transitions[key]
+        if after == before:
+            return state, sent
+        devices = (*state.devices[:position], after, *state.devices[position + 1 :])
+        return State(state.instant, devices, state.packets, state.events, state.newest_list), sent
+
+    def _run_device(
+        self, number: int, step: Action | int, instant: int, newest_list: int
+    ) -> tuple[int, int]:
+        if number == OFF or step == "power-off":
+            return OFF, 0
+        now = START + instant
+        manager = pickle.loads(pickle.dumps(self.managers[number]))  # noqa: S301 - a fast copy
+        manager.voter.set_manifest_lease(LEASE, now)
+        match step:
+            case int():
+                packet = self.packets[step]
+                messages = manager.receive(packet.sender, packet.message, now)
+            case "request" | "extend":
+                manager.restart_grace = RESTART_GRACE_MAX if step == "extend" else 0.0
+                messages = request_lease(manager, now)
+                manager.restart_grace = 0.0
+            case "release":
+                messages = manager.step({}, frozenset(), now)
+            case "adopt":
+                self._apply_documents(manager, self.scenario.lists[newest_list].version, now)
+                messages = manager.renew(now)
+            case _:
+                manager = self._start_daemon(manager, step, now)
+                messages = manager.renew(now)
+        sent = {self._number_packet(Packet(manager.me, *each)) for each in messages}
+        return self._number_manager(manager), sum(1 << index for index in sent)
+
+    def _start_daemon(self, old: LeaseManager, action: Action, now: float) -> LeaseManager:
+        """Keep what `FailoverLoop` keeps on the disk and, for a restart, on the tmpfs."""
+        disk = self._initial[old.me].voter if action == "restore" else old.voter
+        voter = Voter(me=old.me)
+        if action == "damage" or disk.is_uninformed(now):
+            voter.mark_uninformed(now)
+        if action != "damage":
+            voter.terms.update(disk.terms)
+            voter.record_lease_length(disk.longest_lease, now)
+        manager = LeaseManager(me=old.me, voter=voter)
+        if action == "restart":
+            voter.restore_votes(old.voter.promises or None, old.voter.survey.ends_at, now)
+            for lease in old.held_leases(now).values():
+                manager.restore(lease, LEASE)
+        else:
+            voter.restore_votes(None, None, now)
+        self._apply_documents(manager, disk.version, now)
+        return manager
+
+    def _apply_documents(self, manager: LeaseManager, version: int, now: float) -> None:
+        members = next(each.members for each in self.scenario.lists if each.version == version)
+        document = Voters(fleet="f", site="s", version=version, voters=tuple(members), issued_at=0)
+        manager.voter.site_devices = frozenset(self.names)
+        manager.voter.set_manifest_lease(LEASE, now)
+        manager.set_voters(document, now)
+
+    def _number_manager(self, manager: LeaseManager) -> int:
+        key = msgspec.msgpack.encode(manager, order="deterministic")
+        if key not in self._manager_numbers:
+            self._manager_numbers[key] = len(self.managers)
+            self.managers.append(manager)
+        return self._manager_numbers[key]
+
+    def _number_packet(self, packet: Packet) -> int:
+        if packet not in self._packet_numbers:
+            self._packet_numbers[packet] = len(self.packets)
+            self.packets.append(packet)
+        return self._packet_numbers[packet]
+
+
+def request_lease(manager: LeaseManager, now: float) -> list[OutgoingLeaseMessage]:
+    """Acquire or renew the lease. Device ``a`` uses term 1, ``b`` term 2, and so on."""
+    term = ord(manager.me) - ord("a") + 1
+    return manager.step({SLOT: DesiredLease(term=term, lease=LEASE)}, frozenset(), now)

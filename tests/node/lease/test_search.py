@@ -1,0 +1,151 @@
+"""No order of a small scenario's events and messages gives two devices the same lease.
+
+Device ``a`` holds a lease of 4 s at instant 0. An extension lasts 61.5 s.
+"""
+
+import pytest
+
+from node.lease.manager import LeaseManager
+from node.lease.protocol import Voter
+from tests.node.lease.search import Action, Event, Scenario, Search, VoterList
+
+pytestmark = pytest.mark.slow
+
+
+def may(devices: str, action: Action, *instants: int) -> tuple[Event, ...]:
+    """Let each of the devices take an action once, at any of the instants."""
+    return tuple(Event(device, action, instants) for device in devices)
+
+
+def lists(*members: str) -> tuple[VoterList, ...]:
+    return tuple(VoterList(version, each) for version, each in enumerate(members, start=1))
+
+
+def replacement(before: str, after: str, *instants: int) -> Scenario:
+    """Swap voters that are off for new ones in one list, as `edgectl node replace` does."""
+    old = "".join(sorted(set(before) - set(after)))
+    events = EXTENSION + may(old, "power-off", 1) + may(after, "adopt", 1)
+    swapped = VoterList(1 + 2 * len(old), after, confirmed_off=old)
+    return Scenario(events + may(after[-1], "request", *instants), (*lists(before), swapped))
+
+
+EXTENSION = may("a", "extend", 1)
+TAKEOVER = may("b", "request", 6)
+RESTORED_MAJORITY = EXTENSION + may("bc", "restore", 1) + TAKEOVER
+
+QUICK = {
+    "reboots": Scenario(may("bc", "reboot", 1) + may("b", "request", 1, 5)),
+    "restored-majority": Scenario(RESTORED_MAJORITY, has_long_delays=False),
+    "restored-only-voter": Scenario(
+        EXTENSION + may("b", "restore", 1) + TAKEOVER,
+        lists("b"),
+        has_delayed_replies=True,
+        has_long_delays=False,
+    ),
+    "added-voters": Scenario(
+        may("abbc", "adopt", 1) + EXTENSION + TAKEOVER, lists("a", "ab", "abc")
+    ),
+    "late-list": Scenario(
+        may("b", "adopt", 1)
+        + may("a", "request", 69)
+        + may("a", "extend", 70)
+        + may("ab", "adopt", 70)
+        + may("b", "request", 75),
+        lists("a", "ab", "b"),
+    ),
+    "late-list-and-missed-list": Scenario(
+        may("b", "adopt", 1)
+        + may("a", "request", 69)
+        + may("a", "extend", 70)
+        + may("ac", "adopt", 70)
+        + may("c", "request", 75, 132),
+        lists("a", "ab", "abc"),
+    ),
+    "removed-voter-misses-the-list": Scenario(
+        may("ab", "adopt", 1)
+        + may("a", "extend", 2)
+        + may("b", "damage", 2)
+        + may("c", "request", 7),
+        lists("abc", "ab"),
+        has_long_delays=False,
+    ),
+    "replaced-only-voter": replacement("b", "c", 1, 6, 62, 63),
+}
+LONG = {
+    "restored-majority-with-delays": Scenario(RESTORED_MAJORITY),
+    "three-contenders": Scenario(may("a", "request", 2) + may("bc", "request", 4)),
+    "release": Scenario(
+        may("a", "release", 1) + may("a", "request", 2) + may("b", "request", 2),
+        lists("c"),
+        has_delayed_replies=True,
+    ),
+    "rebooted-majority": Scenario(EXTENSION + may("bc", "reboot", 1) + TAKEOVER),
+    "damaged-and-restored": Scenario(
+        EXTENSION + may("b", "damage", 1) + may("c", "restore", 1) + TAKEOVER
+    ),
+    "end-of-the-extension": Scenario(
+        EXTENSION + may("bc", "restore", 1) + may("b", "request", 62, 63), has_long_delays=False
+    ),
+    "restarts-after-restores": Scenario(
+        RESTORED_MAJORITY + may("b", "restart", 2), has_long_delays=False
+    ),
+    "holder-is-no-voter": Scenario(RESTORED_MAJORITY, lists("bc")),
+    "restored-pair": Scenario(
+        EXTENSION + may("ab", "restore", 1) + TAKEOVER, lists("ab"), has_delayed_replies=True
+    ),
+    "holder-is-removed": Scenario(
+        RESTORED_MAJORITY + may("bc", "adopt", 1), lists("abc", "bc"), has_long_delays=False
+    ),
+    "restored-to-the-last-list": Scenario(
+        EXTENSION + may("ab", "adopt", 1) + may("b", "restore", 1, 2) + TAKEOVER, lists("b", "ab")
+    ),
+    "new-and-restored": Scenario(
+        EXTENSION + may("bc", "adopt", 1) + may("b", "restore", 1) + TAKEOVER, lists("ab", "abc")
+    ),
+    "removed-then-added": Scenario(
+        EXTENSION + may("abbd", "adopt", 1) + TAKEOVER, lists("abc", "ab", "abd")
+    ),
+    "replaced-in-a-pair": replacement("bc", "bd", 1, 6, 63),
+    "replaced-beside-the-holder": replacement("ab", "ac", 1, 6, 63),
+    "replaced-one-of-three": replacement("abc", "abd", 6),
+    "replaced-majority": replacement("abc", "ade", 6),
+}
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    "name", [*QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in LONG)]
+)
+def test_two_devices_never_hold_the_lease(name):
+    result = Search((QUICK | LONG)[name]).run()
+    assert not result.overlap, "\n".join(result.overlap)
+    assert len(result.holders) > 1, "the scenario never reaches a takeover"
+
+
+@pytest.mark.parametrize(
+    ("name", "safeguard"),
+    [
+        ("reboots", "restore_votes"),
+        ("restored-majority", "start_survey"),
+        ("late-list", "start_survey"),
+        ("late-list-and-missed-list", "start_survey"),
+        ("replaced-only-voter", "mark_uninformed"),
+    ],
+)
+def test_the_search_finds_an_overlap_without_a_safeguard(monkeypatch, name, safeguard):
+    monkeypatch.setattr(Voter, safeguard, lambda *_: None)
+    assert Search(QUICK[name]).run().overlap
+
+
+def test_the_search_finds_an_overlap_if_reports_omit_unfinished_extensions(monkeypatch):
+    def last_lease_end(manager, now):
+        return max([now, *(each.until for each in manager.holders.values())])
+
+    monkeypatch.setattr(LeaseManager, "_last_lease_end", last_lease_end)
+    assert Search(QUICK["restored-only-voter"]).run().overlap
+
+
+def test_a_disk_from_before_two_voter_changes_is_the_documented_exception():
+    events = may("abb", "adopt", 1) + may("a", "restore", 1) + may("ab", "request", 70)
+    assert Search(Scenario(events, lists("a", "ab", "b"))).run().overlap
+    assert not Search(Scenario(events, lists("a", "ab"))).run().overlap
