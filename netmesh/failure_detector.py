@@ -28,7 +28,10 @@ TIMEOUT_MAX = 2.0
 SUSPECT_SCORE_THRESHOLD = 6.0  # nats: 1 in 400
 DEAD_SCORE_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
 DEAD_TIMEOUT_MIN = 0.8
-"""The least seconds of silence before a peer is declared dead; a busy one may pause so long."""
+"""The least seconds of silence before a peer is declared dead.
+
+The silence includes the time between two probes, so a busy peer may pause for only 0.6 s.
+"""
 DEAD_TIMEOUT_MAX = 1.2
 """Seconds of silence before a peer is declared dead, if no other device also suspects it."""
 SUSPICION_CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum

@@ -22,8 +22,8 @@ DISK_BACKUP_TIMES = (3.0, 14.0)
 CORRUPT_FILE_CONTENT = b"\0damaged"
 BOOT_SECONDS = (2.0, 6.0)
 """Range of seconds from a device's power-on to the start of its daemon."""
-CPU_STALL_INTERVAL = 0.5
-"""Mean seconds between stalls on a device with a busy CPU."""
+CPU_STALL_INTERVAL = 0.4
+"""Mean seconds from the end of one stall of a busy CPU to the start of the next."""
 MAX_CPU_STALL_SECONDS = 0.3
 ADDRESS_CHANGE_STEP, ADDRESS_POOL_SIZE = 120, 240
 """An address fault adds the step to a device's last IP octet, modulo the pool size."""
@@ -211,7 +211,8 @@ class SimFaultInjector:
         rng = self.kernel.seeded_rng(f"busy {node.name}")
 
         def stall() -> None:
-            node.freeze_daemon(self.kernel.now + rng.random() * MAX_CPU_STALL_SECONDS)
-            self.kernel.after(rng.expovariate(1 / CPU_STALL_INTERVAL), stall)
+            seconds = rng.random() * MAX_CPU_STALL_SECONDS
+            node.freeze_daemon(self.kernel.now + seconds)
+            self.kernel.after(seconds + rng.expovariate(1 / CPU_STALL_INTERVAL), stall)
 
         self.kernel.after(rng.random(), stall)

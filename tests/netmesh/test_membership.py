@@ -10,7 +10,7 @@ from netmesh import wire
 from netmesh.failure_detector import DEAD_TIMEOUT_MAX
 from netmesh.gossip import LEAVING_KEY, verify_heartbeat
 from netmesh.membership import Membership
-from netmesh.probing import PEER_RESTART_GRACE_PERIOD
+from netmesh.probing import PEER_RESTART_GRACE_PERIOD, PROBE_INTERVAL
 from netmesh.transport import SendDatagram
 from netmesh.view import NEVER_TIMESTAMP, Address
 from netmesh.wire import GossipOnly, Suspicion
@@ -143,6 +143,15 @@ def test_a_local_pause_does_not_mark_others_dead():
         net.run(pause + 3)
         assert not [each for each in net.deaths() if each[1] == "n1"]
         assert net.is_whole()
+
+
+def test_a_busy_device_may_pause_for_600_ms_at_any_time_between_probes():
+    for seed in range(10):
+        net = settled(count=5, seed=seed)
+        net.run(seed * PROBE_INTERVAL / 10)
+        net.stalls["n1"] = net.now + 0.6
+        net.run(2)
+        assert not net.deaths()
 
 
 def test_a_long_pause_counts_as_lost_contact():
