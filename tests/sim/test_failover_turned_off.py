@@ -59,6 +59,7 @@ def test_takeover_that_waits_for_the_lease_ends_with_the_failover(world) -> None
     world.network.cut_links(links)
     world.run_for(5)
     site.failover.ownership.take_over("shop/db.1", site.failover.me, site.clock())
+    site.wakeup.set()  # an idle loop would notice the change only at its next poll
     assert "shop/db.1" in world.run_for(2).nodes[standby.name].daemon.agent.assigned
     world.kernel.after(3, lambda: world.network.restore_links(links))
     set_failover("none")
