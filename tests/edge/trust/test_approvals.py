@@ -1,6 +1,7 @@
 """An approval that another operator restates is never wider or longer-lived than the original."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge import trust
 from edge.ctl.fleet import approval
@@ -55,3 +56,10 @@ def test_other_marks_approve_nothing_and_are_no_labels(mark):
     ledger = stored(a.node(N1).with_approval_mark(mark), "anna")
     assert trust.withheld(ledger, "web/token", N1.id)
     assert ledger.word_on(N1.id).labels == a.node(N1).labels
+
+
+def test_approval_ends_when_the_device_changes_its_keys():
+    approved = (*a.enrolled(N1), a.signed(a.node(N1)))
+    assert approvals.known_approvals(a.ledger_of(approved), N1.id)
+    rekeyed = a.member(N1, 2, keys=replace(a.Device("n2").keys, sign=N1.keys.sign))
+    assert not approvals.known_approvals(a.ledger_of((*approved, a.signed(rekeyed))), N1.id)

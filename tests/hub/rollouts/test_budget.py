@@ -244,3 +244,9 @@ def test_colocated_units_update_together_even_beyond_the_budget() -> None:
     ]
     assert begins(*changing) == set()
     assert len(begins(*(replace(each, proved=True) for each in changing))) == 1
+
+
+def test_update_that_has_started_is_not_withdrawn_from_an_offline_unit() -> None:
+    decision = forward(updating("n9", online=False), unit("n1"), changing={"n9": -500.0})
+    assert not decision.withdrawn
+    assert "n9" in decision.changing

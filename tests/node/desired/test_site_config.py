@@ -1,7 +1,9 @@
 """The cached site configuration."""
 
+import pytest
+
 from edge import trust
-from node.desired.site_config import SiteConfig
+from node.desired.site_config import SiteConfig, movable_replicas
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
@@ -89,3 +91,19 @@ def test_announcing_an_unknown_revision_keeps_a_planned_replica_movable() -> Non
     assert planned is not None
     config.announced = lambda: {"web/web.1": 3}
     assert config.find_movable_replica("web/web.1") == planned
+
+
+@pytest.mark.parametrize("mode", ["available", "none"])
+def test_replica_needs_its_lease_while_it_runs_a_strict_revision(mode: str) -> None:
+    ledger = new_config().ledger
+    strict = a.deployment(version=2, workloads=(a.workload(failover="strict"),))
+    relaxed = a.deployment(version=3, workloads=(a.workload(failover=mode),))
+    accept(ledger, relaxed)
+    revisions = {("web", 2): strict, ("web", 3): relaxed}
+
+    def needs_lease(running: int) -> bool:
+        movable = movable_replicas(ledger, ["web/web.1"], revisions, {"web/web.1": running})
+        return any(each.is_strict for each in movable.values())
+
+    assert needs_lease(running=2)
+    assert not needs_lease(running=3)

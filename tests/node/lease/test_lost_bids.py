@@ -42,3 +42,13 @@ def test_a_term_that_was_used_is_never_forgotten(site, winner):
     bid(site, "a", 0, 21.0, "")
     assert not bid(site, "b", 4, 30.0, "a")
     assert bid(site, "b", 5, 31.0, "a")
+
+
+def test_a_denied_renewal_releases_no_votes_while_the_lease_is_valid(site):
+    assert bid(site, "a", 1, 0.0, "bc")
+    for name in "bc":
+        site[name].voter.set_voters(2, "abcd", 1.0)
+    assert bid(site, "a", 1, 4.0, "bc")
+    assert site["a"].was_lease_recently_denied
+    assert bid(site, "a", 1, 4.1, "bc")
+    assert all(SLOT in each.voter.promises for each in site.values())

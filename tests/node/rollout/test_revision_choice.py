@@ -253,3 +253,19 @@ def test_hub_alone_cannot_update_a_later_wave(wanted, current, gates):
         assert decision.problem
     if wanted not in {current, NEWEST.version, NEWEST.fallback}:
         assert decision.problem
+
+
+def test_an_earlier_failure_does_not_admit_a_downgrade():
+    failed = RolloutGates(failed_slots=frozenset({(SLOT, 2)}))
+    assert check(2, 0, failed).code == "failed"
+    assert check(2, 3).problem
+    assert check(2, 3, failed) == check(2, 3)
+
+
+@pytest.mark.parametrize(("strategy", "version"), [("canary", 1), ("blue-green", 2)])
+def test_takeover_skips_a_superseded_revision_that_may_be_unpromoted(strategy, version):
+    ownership = ReplicaOwnership(versions={SLOT: 1}, superseded={SLOT: 1})
+    device = DeviceStatus(name=LATECOMER, site="home", labels={}, ownership=ownership)
+    stored = STORED | {("web", 1): a.deployment(version=1, rollout=a.rollout(strategy=strategy))}
+    signed = PlacementRules(deployments={"web": NEWEST}, device=device, revisions=stored)
+    assert takeover_revision(SLOT, signed) == version
