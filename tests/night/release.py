@@ -21,7 +21,7 @@ RELEASE_PARTS = {
     "release-test": Part(10, "`./dev test`", ("test",)),
     "release-sim": Part(
         15,
-        "each simulation with new seeds, and the generated files",
+        "all of tests/sim, each simulation with new seeds, and the generated files",
         (
             "sim-combined 50",
             "sim-unattended 12",
@@ -32,6 +32,7 @@ RELEASE_PARTS = {
             "sim-addresses 50",
             "sim-upgrades 20",
             "sim-rollouts 4",
+            "unit-long tests/sim",
             "unit-long tests/test_references.py tests/test_surface.py",
         ),
     ),

@@ -1,4 +1,4 @@
-"""`./dev test` simulates each scenario once. Its other variants run in `./dev night unit`."""
+"""`./dev test` runs a test's first case, unless it is `long`. `release-sim` runs all."""
 
 from pathlib import Path
 
