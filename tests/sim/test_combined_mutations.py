@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from edge.ctl.waiting.drain import Drain
 from edge.ctl.waiting.operation import Progress
 from hub.rollouts import health_reports
+from node.failover.state_machine import FailoverStateMachine
 from node.replication.regrouping import Grouping
 from node.rollout import limits, revision_choice
 from tests.sim.combined import scenario
@@ -52,11 +53,16 @@ def edit_loses_volume_history(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Grouping, "_follow", lambda *_: None)
 
 
+def takeovers_are_disabled(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(FailoverStateMachine, "_is_orphan", lambda *_: False)
+
+
 FIRST_SEEDS: dict[Mutation, int] = {
     standby_lacks_health_reports: 676,
     takeover_starts_failed_revision: 5,
     cancelled_drain_succeeds: 3,
     edit_loses_volume_history: 48,
+    takeovers_are_disabled: 0,
 }
 
 

@@ -53,12 +53,15 @@ class Incidents:
             pairs, text = faults.random_cut(list(devices), rng)
             self._start("cut", pairs=pairs, text=text)
 
-    def force_failover(self) -> None:
-        """Cut the power of a device with a service for long enough that a standby takes over."""
+    def force_failover(self) -> str:
+        """Cut the power of a device with a service until a standby can take over; return it."""
         in_use = [each.node for each in self._facts.running() if each.attempt is None]
-        if in_use:
-            self.features.add("power-cut")
-            self._start("kill", duration=FAILOVER_SECONDS, node=self._rng.choice(in_use))
+        if not in_use:
+            return ""
+        victim = self._rng.choice(in_use)
+        self.features.add("power-cut")
+        self._start("kill", duration=FAILOVER_SECONDS, node=victim)
+        return victim
 
     def stall_link(self, node: str, seconds: float) -> None:
         self.features.add("stalls")

@@ -7,8 +7,10 @@ from dataclasses import dataclass
 from random import Random
 
 from edge.documents import Deployment, Document
+from edge.names import deployment_of
 from edge.placement.replica_revisions import is_superseded
 from edge.sim import fleet
+from edge.sim.device.runtime import ContainerRun
 from edge.sim.event_loop import TraceEntry
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
@@ -18,7 +20,7 @@ from edge.sim.simulation import Simulation
 from tests.sim.combined import convergence, diagnosis, edgectl, manifests, site_rules
 from tests.sim.combined.convergence import Gap
 from tests.sim.combined.facts import Facts
-from tests.sim.combined.incidents import Incidents
+from tests.sim.combined.incidents import FAILOVER_SECONDS, Incidents
 from tests.sim.combined.operator import RandomOperator
 from tests.sim.combined.regressions import RegressionMonitor
 from tests.sim.combined.site_operator import SiteOperator
@@ -70,6 +72,7 @@ class CombinedRun:
         self._incidents = Incidents(self.facts)
         self._regressions = RegressionMonitor(self.facts)
         self._features: set[str] = set()
+        self._violations: list[str] = []
 
     def play(self) -> CombinedResult:
         with edgectl.workstation(self.simulation, self._on_accepted):
@@ -82,7 +85,9 @@ class CombinedRun:
                     self.operator.retry(gaps)
                     gaps, unexplained = self._settle()
                 if not unexplained:
-                    self._incidents.force_failover()
+                    victim = self._incidents.force_failover()
+                    if not gaps:
+                        self._check_takeover(victim)
                     gaps, unexplained = self._settle()
                 if not unexplained and self._play_stalls():
                     self._incidents.force_failover()
@@ -93,7 +98,7 @@ class CombinedRun:
         for gap in gaps:
             self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
         violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
-        violations += tuple(site_rules.find_violations(self.facts))
+        violations += (*self._violations, *site_rules.find_violations(self.facts))
         return CombinedResult(
             problems=(*runner.check_safety(self.simulation), *violations),
             features=frozenset(self._features | self.operator.features | self._incidents.features),
@@ -125,6 +130,32 @@ class CombinedRun:
         for step in steps:
             self._advance(rng.uniform(*rng.choice(PAUSES)))
             step()
+
+    def _check_takeover(self, victim: str) -> None:
+        """Require that a replica with a standby container moves before its device is back.
+
+        One is enough, because replicas may compete for the room on a standby device.
+        """
+        facts = self.facts
+        neighbours = (node for name, node in self.simulation.nodes.items() if name != victim)
+        containers = (each for node in neighbours for each in node.containers.created.values())
+        prepared = {each.slot for each in containers if each.state == "created"}
+        lost = [each for each in facts.running() if each.node == victim]
+        expected = [e.slot for e in lost if e.slot in prepared and self._can_move_at_once(e)]
+        earlier_runs = len(self.simulation.container_runs)
+        self._advance(FAILOVER_SECONDS / 2)
+        recent = (e for e in self.simulation.trace.lines if e.at > facts.now - FAILOVER_SECONDS / 2)
+        is_detected = any(each.kind == "dead" for each in recent)  # a past stall delays that
+        self._advance(FAILOVER_SECONDS / 2)
+        started = {each.slot for each in self.simulation.container_runs[earlier_runs:]}
+        if is_detected and expected and started.isdisjoint(each.slot for each in lost):
+            self._violations.append(f"no takeover: {expected[0]} waited for {victim}")
+
+    def _can_move_at_once(self, run: ContainerRun) -> bool:
+        workload = self.facts.workload(run)
+        is_grouped = self.facts.revisions[deployment_of(run.slot), run.version].together
+        has_needs = workload.needs or workload.site_needs
+        return workload.failover == "available" and not (is_grouped or has_needs or workload.run)
 
     def _play_stalls(self) -> bool:
         """Return whether this seed has stalls."""
