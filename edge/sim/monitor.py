@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from edge import decoding
 from edge.documents import Deployment
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
@@ -66,9 +66,18 @@ class InvariantMonitor:
         saved = _decode_state(node.disk.read_file(STATE_FILE.name))
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
-            if owner.term < seen.get(slot, 0) and not self._was_removed(slot):
+            dropped = range(owner.term + 1, seen.get(slot, 0) + 1)
+            if dropped and not (self._was_removed(slot) or self._is_unleased(node, slot, dropped)):
                 self._report(node, f"the failover count of replica {slot} fell to {owner.term}")
             seen[slot] = owner.term
+
+    def _is_unleased(self, node: SimDevice, slot: str, terms: range) -> bool:
+        """Return whether a ``strict`` replica never ran in these terms, so that none counts."""
+        runs = [each for each in node.environment.container_runs if each.slot == slot]
+        revisions = (v for k, v in self.signed.items() if k[0] == deployment_of(slot))
+        workloads = (w for each in revisions for w in each.workloads if w.name == workload_of(slot))
+        is_strict = any(each.failover == "strict" for each in workloads)
+        return is_strict and not any(each.is_strict and each.term in terms for each in runs)
 
     def _was_removed(self, slot: str) -> bool:
         """Return whether a revision has dropped a replica, which makes devices forget its term."""
