@@ -24,10 +24,6 @@ from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 PREDICTION_MARGIN = 10.0
 """Seconds that "about" allows: for failure detection, slow disks and the web server's start."""
-UNSEEN_DEVICE_WAIT = 10.0
-"""Seconds after a boot until a neighbour that has not answered counts as failed."""
-REBOOTED_VOTERS_WAIT = 62.0
-"""Seconds without a lease if a site boots with a device missing, as the manual says."""
 PROMOTION_TIMEOUT = 240.0
 """Seconds in which a copy that may not start by itself must have called a person."""
 START_TIMEOUT = 15.0
@@ -37,6 +33,14 @@ HUB_DELAY = 15.0
 DIVERGED_NOTIFICATION_TIMEOUT = 240.0
 OUTAGE_ALERTS = frozenset({"workload-down", "device-gone", "address-down"})
 HARDWARE_ALERTS = frozenset({"redundancy-lost", "replication-lag", "voter-lost"})
+
+
+@dataclass(frozen=True)
+class Prediction:
+    """The seconds that a failover takes according to `plan`."""
+
+    failover: float = inf
+    after_boot: float = inf
 
 
 @dataclass
@@ -59,7 +63,7 @@ class Checker:
         self.client = Client(site)
         self.alerts = AlertReceiver(site, self._check_notification)
         self.incident = Incident(SiteEvent("wait", "none"), 0.0)
-        self.predicted_outage = inf
+        self.prediction = Prediction()
         self.forks: set[str] = set()
         """The diverged volumes about which a person has to decide."""
         self.unannounced: dict[str, float] = {}
@@ -100,12 +104,9 @@ class Checker:
         event = self.incident.event
         if self.incident.may_promote:
             return PROMOTION_TIMEOUT
-        limit = self.predicted_outage
         if event.kind == "blackout" and event.target != "none":
-            limit += UNSEEN_DEVICE_WAIT
-            if self._site.shop.is_strict:
-                limit = max(limit, REBOOTED_VOTERS_WAIT)
-        return limit + PREDICTION_MARGIN
+            return self.prediction.after_boot + PREDICTION_MARGIN
+        return self.prediction.failover + PREDICTION_MARGIN
 
     def find_unsettled(self) -> dict[str, str]:
         """Return what a healed site still lacks, by code."""

@@ -14,12 +14,16 @@ from edge.sim import promotions
 from edge.sim.device.oracle import SiteVolume
 from edge.sim.fleet import DeviceSpec
 from tests.sim.combined.edgectl import Process
+from tests.sim.unattended.checks import Prediction
 from tests.sim.unattended.shops import ADDRESS, DATABASE, DEPLOYMENT, SECRET, SITE, VOLUME
 from tests.sim.unattended.site import Site
 
 MANIFEST = Path("shop.toml")
 JOIN_FILE = Path("join.toml")
-PREDICTION = re.compile(r"a failover takes about (?:([\d.]+) min)? ?(?:([\d.]+) s)?")
+DELIVERY_SECONDS = 25.0
+"""New hardware arrives no sooner than the broker misses the old device."""
+FAILOVER_TIME = re.compile(r"a failover takes about ([\d.]+) s")
+BOOT_FAILOVER_TIME = re.compile(r"about ([\d.]+) s after the boot")
 
 
 class Operator:
@@ -30,18 +34,20 @@ class Operator:
         self._wait = wait
         self._versions = {"db": 1, "web": 1}
 
-    def open_shop(self) -> float:
-        """Deploy, and return the seconds that `plan` predicts for a failover."""
+    def open_shop(self) -> Prediction:
+        """Deploy, and return what `plan` has predicted."""
         shop = self._site.shop
         MANIFEST.write_text(shop.manifest(self._versions))
         Path(SECRET).write_text("invented")
         if not shop.is_directly_cabled:
             self.require(f"site address {SITE} {ADDRESS}")
         self.require(f"secret set {DEPLOYMENT}/{SECRET} --from-file {SECRET} --yes")
-        prediction = PREDICTION.search(self.require(f"plan {MANIFEST}"))
-        assert prediction
+        plan = self.require(f"plan {MANIFEST}")
         self.require(f"deploy {MANIFEST} --yes")
-        return 60 * float(prediction[1] or 0) + float(prediction[2] or 0)
+        return Prediction(
+            failover=float(FAILOVER_TIME.findall(plan)[0]),
+            after_boot=float(BOOT_FAILOVER_TIME.findall(plan)[0]),
+        )
 
     def update(self, workload: str) -> None:
         self._versions[workload] += 1
@@ -50,6 +56,7 @@ class Operator:
 
     def replace_device(self, name: str) -> None:
         old = self._site.nodes[name].spec
+        self._wait(DELIVERY_SECONDS)
         self.require(f"node replace {name} --old-id {old.id} --yes --file {JOIN_FILE} --no-wait")
         new = self.boot_blank_device(old)
         self.require(f"node replace {name} --new-id {new.id} --powered-off --timeout 5m")

@@ -59,7 +59,7 @@ class UnattendedRun:
         simulation = self._simulation
         with edgectl.workstation(simulation, self._on_accepted), suppress(SiteBrokenError):
             simulation.run(DEPLOY_TIME)
-            self._checker.predicted_outage = self._operator.open_shop()
+            self._checker.prediction = self._operator.open_shop()
             self._checker.restart_outage_timer()
             self._settle()
             for event in script:
@@ -178,7 +178,7 @@ class UnattendedRun:
 
     def _endure(self, event: SiteEvent) -> None:
         self._wait(event.seconds)
-        is_over = event.seconds > self._checker.predicted_outage + PREDICTION_MARGIN
+        is_over = event.seconds > self._checker.prediction.failover + PREDICTION_MARGIN
         if is_over and self.site.shop.devices > 2:
             self._checker.check_owners_near_clients()
         if event.kind != "death":
