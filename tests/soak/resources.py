@@ -22,6 +22,7 @@ echo files $(find {folders} -xdev 2>/dev/null | wc -l)
 """
 # The application's own images are few, and a device keeps each for an hour after its last use.
 # A device also creates one empty image when a volume is first copied out, as after a takeover.
+# Each takeover may add diverged volumes; `tests.soak.takeovers` accounts for those.
 DEVICE_SCRIPT = """
 set -e
 rules=$(nft list ruleset)
@@ -32,7 +33,7 @@ slots=$(podman ps -a --format "slot=$labels")
 echo containers $(echo $slots | wc -w)
 echo duplicate_containers $(($(echo $slots | wc -w) - $(echo "$slots" | sort -u | wc -w)))
 volumes=$(podman volume ls -q)
-echo volumes $(echo $volumes | wc -w)
+echo volumes $(echo "$volumes" | grep -v -e -diverged- | wc -w)
 images=$(podman images --format '{{.Repository}}')
 echo images $(echo "$images" | grep -v /soak/ | grep -vx localhost/tutti-empty | wc -w)
 """

@@ -82,7 +82,7 @@ def _run_event(session: Session, event: str) -> float:
 
 def _finish(session: Session, *, has_long_outage: bool) -> None:
     """Check the backup, the quiet half of check 4, and check 5."""
-    if unexpected := takeovers.diverged_volumes(session):
+    if unexpected := takeovers.new_diverged_volumes(session):
         raise SoakError(f"data has diverged without a takeover: {', '.join(unexpected)}")
     if has_long_outage:
         quiet = "doctor and the alerts to go quiet"

@@ -41,8 +41,10 @@ class Session:
         """Each deployment's successful revisions, oldest first."""
         self.discarded: set[str] = set()
         """The messages in volumes that the operator has deleted."""
+        self.diverged: set[str] = set()
+        """The volumes that takeovers have left behind. Nobody removes them."""
         self.last_lag_event = 0
-        """The ID of the event that reported the last takeover of the database."""
+        """The ID of the last event about the previous takeover of the database."""
         self.timeout_option = f"--timeout={TIMEOUT * fleet.slowdown:.0f}s"
         self._checks = checks.CHECKS[:-1]  # growth shows only at the end
         sites = {row["name"]: row["site"] for row in self.query("get", "nodes")}

@@ -35,33 +35,37 @@ def wait_for_rows(session: Session, since: float) -> None:
 
 
 def audit(session: Session, device: str, lost_at: float) -> None:
-    """Once the lost device is back, check what the takeover lost and remove the diverged data."""
+    """Once the lost device is back, check what the takeover lost. Its diverged data stays."""
 
     def find_data_volume() -> str:
-        volumes = diverged_volumes(session, "--on", device)
+        volumes = new_diverged_volumes(session, "--on", device)
         prefix = f"{session.db_deployment}/{DATA_VOLUME_PREFIX}"
         return next((each for each in volumes if each.startswith(prefix)), "")
 
-    volume = session.wait(find_data_volume, f"{device} to keep the database as diverged")
+    def is_unchanged() -> bool:
+        return any(each.get("cause") == "unchanged" for each in _replication_events(session))
+
+    session.wait(lambda: find_data_volume() or is_unchanged(), f"{device} to classify its data")
     session.settle()
+    volume = find_data_volume()
     earlier = frozenset().union(*(each.missing for each in session.seen.takeovers))
     takeover = Takeover(
         lost_at=lost_at,
         lag=_reported_lag(session),
         missing=session.find_missing(ROWS) - earlier,
-        diverged=_read_rows(session, volume),
+        diverged=_read_rows(session, volume) if volume else frozenset(),
     )
     session.seen.takeovers.append(takeover)
     print(f"the copy lacked {len(takeover.missing)} rows, and at most {takeover.lag} s", flush=True)
     session.check()
-    for each in diverged_volumes(session, "--on", device):
-        session.edgectl("volumes", "remove", each, "--yes")
+    session.diverged.update(new_diverged_volumes(session, "--on", device))
 
 
-def diverged_volumes(session: Session, *options: str) -> list[str]:
-    """Return the diverged volumes as ``DEPLOYMENT/VOLUME@NODE``."""
+def new_diverged_volumes(session: Session, *options: str) -> list[str]:
+    """Return the diverged volumes since the previous takeover, as ``DEPLOYMENT/VOLUME@NODE``."""
     volumes = _volumes(session, "diverged", *options)
-    return [f"{each['deployment']}/{each['volume']}@{each['node']}" for each in volumes]
+    names = (f"{each['deployment']}/{each['volume']}@{each['node']}" for each in volumes)
+    return [name for name in names if name not in session.diverged]
 
 
 def _volumes(session: Session, state: str, *options: str) -> list[dict]:
@@ -69,18 +73,22 @@ def _volumes(session: Session, state: str, *options: str) -> list[dict]:
     return [each for each in listing.get("volumes", ()) if each["state"] == state]
 
 
+def _replication_events(session: Session) -> list[dict]:
+    lines = session.edgectl("events", f"--after={session.last_lag_event}", "-o", "json")
+    return [each for each in map(json.loads, lines.splitlines()) if each["kind"] == "replication"]
+
+
 def _reported_lag(session: Session) -> float:
     """Return the age of the copy according to the one event since the previous takeover."""
 
     def find_events() -> list[dict]:
-        lines = session.edgectl("events", f"--after={session.last_lag_event}", "-o", "json")
-        events = (e for e in map(json.loads, lines.splitlines()) if e["kind"] == "replication")
+        events = _replication_events(session)
         return [each for each in events if each.get("cause", "").startswith("lag ")]
 
     events = session.wait(find_events, "the event with the age of the copy")
     if len(events) > 1:
         raise SoakError(f"one lost device caused several takeovers: {events}")
-    session.last_lag_event = events[0]["id"]
+    session.last_lag_event = _replication_events(session)[-1]["id"]
     return float(events[0]["cause"].removeprefix("lag "))
 
 
