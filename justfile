@@ -201,6 +201,11 @@ chaos SECONDS="600" SEED="0":
 soak *ARGS:
     {{ root }} python -m tests.soak {{ ARGS }}
 
+# Run the example shop through faults without repairs, as root: `./dev soak-unattended 25 --devices 2`
+soak-unattended *ARGS:
+    {{ root }} env EDGE_LAB_PODMAN="$(readlink -f .venv/bin/podman-5)" \
+        python -m tests.soak.unattended {{ ARGS }}
+
 # Fail the device of a `strict` replica repeatedly, as root: `./dev rounds 200`
 rounds ROUNDS="200" SEED="0":
     {{ root }} env TUTTI_ROUNDS={{ ROUNDS }} TUTTI_ROUNDS_SEED={{ SEED }} \

@@ -507,6 +507,18 @@ EXHAUSTIVE_PARTS = {
         ("soak 100 +1",),
         (*NETWORK, "node/failover", "node/reconcile"),
     ),
+    "soak-unattended-3": Part(
+        30,
+        "the shop on three small disks through 14 events, without repairs",
+        ("soak-unattended 14 --small-disks",),
+        (*FAILOVER, "docs/examples/shop", "hub/alerts", "node/lease", "node/replication"),
+    ),
+    "soak-unattended-2": Part(
+        30,
+        "the shop on two devices through 14 events, without repairs",
+        ("soak-unattended 14 --devices 2",),
+        (*FAILOVER, "docs/examples/shop", "hub/alerts", "node/replication"),
+    ),
     "soak-board": Part(
         30,
         "25 random events on small boards",
