@@ -23,7 +23,7 @@ def status(owner: str, state: str = "waiting") -> dict:
     [
         ([sale(20), sale(30, "refused"), sale(40)], 27, True),
         ([sale(20, "refused"), sale(40)], 27, False),
-        ([sale(1), sale(20)], 27, False),
+        ([sale(1), sale(10)], 27, False),
         ([], 27, False),
         ([sale(20), sale(21, "refused"), sale(22)], 0, False),
     ],

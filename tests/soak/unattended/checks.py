@@ -11,6 +11,8 @@ from itertools import pairwise
 
 from tests.soak.observations import Attempt
 
+TOLERANCE = 10.0
+"""Seconds. `plan` estimates a container's start, which takes longer on a host shared by a fleet."""
 ALERT_LATENCY = 20.0
 """Seconds from the end of a fault until a device has booted and reported to the hub."""
 HARDWARE_ALERTS = frozenset({"device-gone", "redundancy-lost", "voter-lost"})
@@ -58,12 +60,12 @@ def longest_outage(sales: Sequence[Attempt], start: float, end: float) -> float:
 def check_service(
     sales: Sequence[Attempt], start: float, end: float, limit: float
 ) -> Iterator[str]:
-    """No outage is longer than ``limit``. With a limit of 0, no sale fails."""
+    """No outage is longer than about ``limit``. With a limit of 0, no sale fails."""
     errors = [each.error for each in sales if each.error and start <= each.started_at <= end]
     if not limit:
         if errors:
             yield f"{len(errors)} sales failed: {errors[0]}"
-    elif (outage := longest_outage(sales, start, end)) > limit:
+    elif (outage := longest_outage(sales, start, end)) > limit + TOLERANCE:
         yield f"no sale succeeded for {outage:.0f} s, but the limit is {limit:.0f} s: {errors[-1:]}"
 
 

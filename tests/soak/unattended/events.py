@@ -17,8 +17,6 @@ from tests.soak.unattended.shop import FAILOVER_AFTER, MAX_LAG, SITE, TIMEOUT, S
 
 BOOT_TIME = 20.0
 """Seconds to start the daemon, and the workloads in their order. `plan` does not count them."""
-BOOT_LEASE_WAIT = 62.0
-"""Seconds without a lease if a whole site boots with a device missing; see the failover page."""
 PAST_FAILOVER = FAILOVER_AFTER + 8
 """Seconds after which a disconnected standby has taken over, if it ever does."""
 PAST_MAX_LAG = MAX_LAG + 3
@@ -112,11 +110,9 @@ def cut_site_power(shop: Shop, dead: str) -> Outcome:
             for device in survivors:
                 shop.hardware.power_on(device, has_clock=False)
         outcome.limit_from = time.monotonic()
-        outcome.limit += BOOT_TIME
+        outcome.limit = shop.predicted_after_boot + BOOT_TIME
         if needs_copy and shop.is_pair:
             _promote_on_alert(shop, outcome)
-        elif dead and not shop.is_pair:
-            outcome.limit += BOOT_LEASE_WAIT - FAILOVER_AFTER
         _wait_for_service(shop, outcome)
     for device in survivors:
         shop.hardware.synchronise_clock(device)

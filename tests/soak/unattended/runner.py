@@ -85,6 +85,7 @@ class Audit:
         self._check_notifications()
         successor = shop.find_device("db")
         self.counts.update(events=1, failovers=int(successor != primary))
+        self.counts["outages above the estimate"] += 0 < outcome.limit < outage
         self.counts.update(promotions=int(outcome.is_promoted))
         log(
             f"    {device or 'site'}: outage {outage:.0f} s of {outcome.limit:.0f} s, {lost} sales"

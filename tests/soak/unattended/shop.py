@@ -46,6 +46,8 @@ class Shop:
         self.failures: list[str] = []
         self.predicted = 0.0
         """The seconds that a failover takes according to `edgectl plan`."""
+        self.predicted_after_boot = 0.0
+        """The same after a power cut of the whole site."""
         self.version = images.APP_VERSIONS[0]
         self.evidence = lab.folder / "evidence"
         self._address = hardware.layout.floating_address
@@ -68,6 +70,7 @@ class Shop:
         )
         plan = " ".join(self.edgectl("plan", self._write_manifest(), "-o", "json").split())
         self.predicted = float(re.search(r"a failover takes about (\d+) s", plan)[1])
+        self.predicted_after_boot = float(re.search(r"about (\d+) s after the boot", plan)[1])
         self.update()
 
     def update(self) -> None:
@@ -126,10 +129,11 @@ class Shop:
         return sales
 
     def read_diverged(self, volume: dict) -> set[str]:
-        """Copy a volume to this host, and let PostgreSQL recover it and list its sales."""
+        """Copy a volume off its disk, and let PostgreSQL recover it and list its sales."""
         with TemporaryDirectory(dir=self.lab.folder) as scratch:
             data = Path(scratch, "data")
-            self.edgectl("cp", f"volume/{volume_name(volume)}:/", str(data))
+            store = self.hardware.layout.machine(volume["node"]).podman_storage_dir
+            shutil.copytree(store / f"volumes/tutti-shop_{volume['volume']}/_data", data)
             return set(shop_example.read_sales(data))
 
     def find_unsettled(self) -> Iterator[str]:
