@@ -96,6 +96,8 @@ Such races happen when gossip is lost, or when the hub reassigns a revoked devic
 """
 REASSIGNMENT_WAIT = 5.0
 """Seconds that an owner waits for the hub before it contests a claim with a newer revision."""
+LOSING_DATA_WAIT = 60.0
+"""The most seconds after a split that other conflicts wait for the losing original to stop."""
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
 """Rounds of a dispute over which device keeps a replica, after which a hash decides."""
 CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
@@ -239,12 +241,36 @@ class ConflictResolver(Struct, kw_only=True):
         stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
         if other is None:
-            return self._keep(slot, rivals)
+            must_wait = not movable.is_replicated and self._runs_losing_data()
+            return [] if must_wait else self._keep(slot, rivals)
         if self._is_unproved(slot, other):
             return self._outbid(slot, rivals)
         had_clients = other.side > self.snapshot.sides.get(slot, Side.UNKNOWN) > Side.UNKNOWN
         why = "it was better connected during the split" if had_clients else movable.workload.rejoin
         return self._yield(slot, other, why)
+
+    def _runs_losing_data(self) -> bool:
+        """Return whether a replica still runs here on replicated data that has lost a split.
+
+        Its local callers are connected to it. If they got their traffic back now, it would
+        acknowledge new writes that end up in a diverged volume.
+        """
+        for slot, slot_claims in self.claimed.items():
+            movable = self.snapshot.movable[slot]
+            if not (movable.is_replicated and self.snapshot.local_state(slot).is_running):
+                continue
+            rivals = [
+                each
+                for each in slot_claims
+                if each.is_running_or_starting and self._is_reachable(each.device)
+                if self.now - self.snapshot.view.peers[each.device].since < LOSING_DATA_WAIT
+            ]
+            if rivals and (
+                self.ownership.owner_device_id(slot) != self.me
+                or self._surviving_device(slot, rivals, movable.workload.rejoin) != self.me
+            ):
+                return True
+        return False
 
     def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""

@@ -127,3 +127,26 @@ def test_devices_agree_on_the_lease_holder_and_its_term_after_a_split(seed):
     cut = split("n1", until=80.0 + 1.3 * seed)
     simulation = site(cut, devices=3, failover="strict", seed=seed, lease=30.0).run(115.0)
     assert len(owners(simulation)) == 1
+
+
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_callers_return_only_after_the_losing_original_has_stopped(seed):
+    """They are still connected to it, so it would acknowledge writes that are then set aside."""
+    (db,) = database("available").workloads
+    web = replace(db, name="web", volumes=(), replicate=None, replicas=2)
+    deployments = {"db": (db,), "web": (web,)}
+    scenario = Scenario(
+        seed=seed, sites={"a": 2}, deployments=deployments, duration=120.0, faults=(unplug("n1"),)
+    )
+    simulation = Simulation(scenario).run(89.0)
+    loser = simulation.nodes["n1"].daemon
+    winner = simulation.nodes["n2"].daemon.site.failover
+
+    def is_routed_to_loser():
+        return any(winner.ownership.owner_device_id(f"web/web.{n}") != winner.me for n in (1, 2))
+
+    for step in range(1000):
+        simulation.run(90.0 + step / 50)
+        has_original = any(e.slot == SLOT and e.is_running for e in loser.agent.observed.containers)
+        assert not (has_original and is_routed_to_loser())
+    assert is_routed_to_loser()
