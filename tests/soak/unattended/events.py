@@ -112,7 +112,7 @@ def cut_site_power(shop: Shop, dead: str) -> Outcome:
         outcome.limit_from = time.monotonic()
         outcome.limit = shop.predicted_after_boot + BOOT_TIME
         if needs_copy and shop.is_pair:
-            _promote_on_alert(shop, outcome)
+            _promote_on_alert(shop, outcome, *survivors)
         _wait_for_service(shop, outcome)
     for device in survivors:
         shop.hardware.synchronise_clock(device)
@@ -198,7 +198,7 @@ def _wait_for_service(shop: Shop, outcome: Outcome, at_least: float = 0.0) -> No
     )
 
 
-def _promote_on_alert(shop: Shop, outcome: Outcome) -> None:
+def _promote_on_alert(shop: Shop, outcome: Outcome, survivor: str) -> None:
     """A pair has no voters to vouch for a copy beyond `max_lag`, so it must call a person."""
 
     def is_called() -> bool:
@@ -211,7 +211,7 @@ def _promote_on_alert(shop: Shop, outcome: Outcome) -> None:
         if shop.database_hosts():
             shop.record(["a copy of unknown age has started by itself"])
             return
-        (copy,) = shop.list_volumes("copy")
+        (copy,) = shop.list_volumes("copy", f"--on={survivor}")
         outcome.limit_from = time.monotonic()
         outcome.is_promoted = True
         shop.edgectl("volumes", "promote", volume_name(copy), "--yes")

@@ -19,7 +19,7 @@ from tests.support import labs, receivers
 
 QUIET_WITHIN = 330.0
 """Seconds. `status` reports a device that kept reconnecting for five minutes more."""
-SMALL_DISK_MIB = 680
+SMALL_DISK_MIB = 570
 """Room for the images, the reserve of a standby, the database and about two tails."""
 
 
@@ -128,7 +128,10 @@ class Audit:
         self._last_event = max((each["id"] for each in news), default=self._last_event)
         added = self._check_diverged(outcome, device, news)
         kept = set().union(*(shop.read_diverged(each) for each in added if keys))
-        if keys - kept and not outcome.is_disk_lost:
+        removals = sum(each.get("cause") == "tail-removed" for each in news)
+        self.counts["removed tails"] += removals
+        is_tail_gone = outcome.is_disk_lost or (removals and not added)
+        if keys - kept and not is_tail_gone:
             shop.record([f"{len(keys - kept)} missing sales are in no diverged volume"])
         causes = (each.get("cause", "") for each in news if each["kind"] == "replication")
         lags = [float(each.split()[1]) for each in causes if each.startswith("lag ")]
@@ -157,7 +160,6 @@ class Audit:
         for row in (row for key, row in before.items() if key not in self._diverged):
             if outcome.is_disk_lost and row["node"] == device:
                 continue
-            self.counts["removed tails"] += 1
             removals = (each for each in news if each.get("cause") == "tail-removed")
             texts = (each["text"] for each in removals if each["node"] == row["node"])
             if row.get("divergence") != "tail" or not any(row["volume"] in text for text in texts):

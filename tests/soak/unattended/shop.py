@@ -93,8 +93,15 @@ class Shop:
         lines = self.edgectl("events", f"--after={after}", "-o", "json").splitlines()
         return [json.loads(line) for line in lines]
 
-    def list_volumes(self, state: str) -> list[dict]:
-        return [e for e in self.query("volumes").get("volumes", ()) if e["state"] == state]
+    def list_volumes(self, state: str, *options: str) -> list[dict]:
+        listing = {}
+
+        def is_complete() -> bool:
+            listing.update(self.query("volumes", *options))
+            return not listing.get("unheard", True)
+
+        self.expect(is_complete, "the devices to list their volumes")
+        return [each for each in listing.get("volumes", ()) if each["state"] == state]
 
     def database_hosts(self) -> list[str]:
         """Return the devices that run the database, also if the hub cannot reach them."""
