@@ -15,6 +15,8 @@ from edge.text_utils import join_truncated, pluralise
 
 FIRST_START_MAX = 30.0
 """Seconds that a new deployment may take to start after its pull."""
+FIRST_DEPLOY_MAX = 600.0
+"""Seconds in which the workloads of a new deployment may still be waiting for each other."""
 
 
 def is_stopped(deployment: Deployment) -> bool:
@@ -86,7 +88,7 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
     if reason := "it keeps restarting" if first.healthy else first.reason:
         cause += f": {reason}"
     site = first.site if all(row.site == first.site for row in wanted) else ""
-    is_new = all(is_starting_first(row, rows.now) for row in wanted)
+    is_new = all(is_starting_first(e, rows.now) or _awaits_first_start(rows, e) for e in wanted)
     may_run = any(rows.may_be_running(e) and not recovery.is_original_lost(rows, e) for e in wanted)
     yield Problem(
         Kind.WORKLOAD_STARTING if is_new else Kind.WORKLOAD_DOWN,
@@ -122,6 +124,17 @@ def _is_available(rows: FleetRows, row: ReplicaRow) -> bool:
     if row.job:
         return row.healthy or row.state == "failed" or jobs.is_starting_run(row, rows.now)
     return row.healthy and replicas.restart_key(row.slot, row.node) not in rows.just_restarted
+
+
+def _awaits_first_start(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a new deployment's replica waits for dependencies that have not failed."""
+    if not (row.revision == row.term == 1 and conditions.find(row, conditions.HOLD, "needs")):
+        return False
+    needed = [each for group in recovery.needed_replicas(rows, row) for each in group]
+    if any(each.state in conditions.FAILING_STATES for each in needed):
+        return False
+    age = rows.now - rows.ledger.deployments[row.deployment].issued_at
+    return abs(age) < FIRST_DEPLOY_MAX or any(is_starting_first(e, rows.now) for e in needed)
 
 
 def is_starting_first(row: ReplicaRow, now: float) -> bool:

@@ -27,7 +27,7 @@ GONE_STATES = frozenset({"dead", "leaving"})
 
 def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
     """Return whether a replica or a dependency has lost its device, its lease or its data."""
-    related = (row, *(each for group in _dependencies(rows, row) for each in group))
+    related = (row, *(each for group in needed_replicas(rows, row) for each in group))
     return any(
         each.state == "unknown"
         or any(conditions.find(each, conditions.HOLD, code) for code in FAILOVER_HOLDS)
@@ -46,7 +46,7 @@ def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
     if row.job and row.job.outcome == "done" and rows.devices[row.node].state == "offline":
         own_wait = WAIT_MAX  # neighbours that have just booted leave it to its device that long
     waits = []
-    for group in _dependencies(rows, row):
+    for group in needed_replicas(rows, row):
         if not any(each.healthy or _can_recover(rows, each) for each in group):
             return 0.0
         waits.append(min(_wait(rows, group[0]), WAIT_MAX))
@@ -72,7 +72,7 @@ def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
     return any(each.role == "copy" and each.generation for each in reports)
 
 
-def _dependencies(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[ReplicaRow]]:
+def needed_replicas(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[ReplicaRow]]:
     """Yield the replicas of each workload that a replica needs or calls at its site."""
     workloads = rows.ledger.deployments[row.deployment].workloads_by_name
     needed = dependencies.all_dependencies(workloads, row.workload)

@@ -146,6 +146,17 @@ def test_a_slow_start_without_a_failure_has_no_grace_period():
     assert site.run(70)
 
 
+@pytest.mark.parametrize(("state", "seconds"), [("backing-off", 40), ("running", 340)])
+def test_a_first_deploy_waits_for_its_needs_until_they_fail_or_time_is_up(state, seconds):
+    site = Site()
+    hold = conditions.create(conditions.HOLD, "needs")
+    site.replica("db", "n1", "pulling", term=1)
+    site.replica("web", "n3", "waiting", term=1, conditions=(hold,))
+    assert not site.run(300)
+    site.replica("db", "n1", state, term=1)
+    assert "notes/web" in site.run(seconds)[0].subjects
+
+
 def test_an_earlier_short_outage_does_not_make_a_failover_critical():
     site = Site()
     site.replica("db", "n1", "starting")
