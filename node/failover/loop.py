@@ -30,6 +30,7 @@ from node.failover.claims import (
     OWNERSHIP_CLAIM_TOMBSTONE,
     OwnershipClaim,
     ReplicaOwnershipAnnouncer,
+    Side,
     read_claim,
 )
 from node.failover.drains import DrainedReplicas
@@ -130,6 +131,8 @@ class FailoverLoop:
     """Seconds between reports that only forward neighbours' heartbeats."""
     process_started_at: Callable[[int], float | None] = process_start_time
     """Returns when the process with a PID started, or None if it has ended."""
+    side: Side = Side.UNKNOWN
+    """How well this device is connected now. Only devices with replicated data observe that."""
     is_leaving: bool = False
     restart_grace: int = 0
     """The seconds that this daemon has announced for its restart, or 0."""

@@ -30,7 +30,7 @@ class AddressClaim(Struct, frozen=True, array_like=True):
     holds: bool = False
     penalty: int = Penalty.NONE
     was_minority: bool = False
-    """Whether it has recently held the address while it reached under half of its site."""
+    """Whether it has recently held the address in a minority, or in a half without the gateway."""
     is_wireless: bool = False
     takeovers: int = 0
     """A change shows the holder that clients may have followed this device in a network split."""

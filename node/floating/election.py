@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from edge.services.floating_address import AddressStatus, State
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
+from node.failover.claims import Side
 from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK, network_partition_state
 from node.floating.arp_table import ArpTable
 from node.floating.claims import AddressClaim, Penalty, read_claims
@@ -63,6 +64,7 @@ class ElectionInput(Struct, frozen=True, kw_only=True):
     """The MAC addresses that have used the address since the last step."""
     obstacle: AddressStatus | None
     """Why this device is not a candidate."""
+    side: Side = Side.UNKNOWN
 
 
 class Election(Struct, kw_only=True):
@@ -150,7 +152,7 @@ class Election(Struct, kw_only=True):
             self._rejoined_at = inf if is_alone and not self._had_holder else NEVER_TIMESTAMP
         elif not is_alone:
             self._rejoined_at = min(self._rejoined_at, inputs.now)
-        if self.holds and network_partition_state(inputs.view) == "held":
+        if self.holds and _is_on_weaker_side(inputs):
             self._minority_at = inputs.now
         was_minority = inputs.now - self._minority_at < MINORITY_MEMORY
         return replace(inputs.candidacy, was_minority=was_minority)
@@ -291,6 +293,13 @@ class Election(Struct, kw_only=True):
 
     def _wake_at(self, at: float) -> None:
         self.due_at = min(self.due_at, at)
+
+
+def _is_on_weaker_side(inputs: ElectionInput) -> bool:
+    """The address must not draw the clients to replicated data that is about to be set aside."""
+    partition = network_partition_state(inputs.view)
+    lacks_gateway = Side.UNKNOWN < inputs.side < Side.GATEWAY
+    return partition == "held" or (partition == "half" and lacks_gateway)
 
 
 def _tolerated_until(inputs: ElectionInput, holder: str) -> float:

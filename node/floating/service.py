@@ -163,6 +163,7 @@ class FloatingAddressService(OptionalService):
             is_assigned=self._lan.is_assigned,
             senders=self._lan.read_senders(),
             obstacle=attachment.obstacle or obstacle,
+            side=self._failover.failover_loop.side,
         )
 
     def _find_obstacle(self) -> State | None:

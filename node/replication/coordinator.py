@@ -121,13 +121,14 @@ class DataCoordinator(Struct, kw_only=True):
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
         """Decide about all units, and return the failover input that follows from that."""
         loop = self.loop
+        loop.side = self.link.observe(failover.view, now)
         self._site = site = SiteObservation(
             agent=loop.agent,
             failover=failover,
             rules=loop.failover,
             now=now,
             has_hub=self.has_hub(),
-            side=self.link.observe(failover.view, now),
+            side=loop.side,
             is_leaving=loop.is_leaving,
             stored=self.driver.stored_volumes(),
             announcements=tuple(notices.decode_gossip(failover.view.gossip)),

@@ -7,6 +7,7 @@ from edge.sim import network
 from edge.sim.scenario.faults import SimFault, parse_link_cut
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from tests.sim.addresses import ADDRESS, Site
 from tests.sim.data_helpers import (
     NODES,
     SYNC_LAG,
@@ -150,3 +151,15 @@ def test_callers_return_only_after_the_losing_original_has_stopped(seed):
         has_original = any(e.slot == SLOT and e.is_running for e in loser.agent.observed.containers)
         assert not (has_original and is_routed_to_loser())
     assert is_routed_to_loser()
+
+
+@pytest.mark.parametrize(("lone", "connected"), [("n1", "n2"), ("n2", "n1")])
+def test_clients_of_a_pair_stay_on_the_side_that_reached_the_gateway(lone, connected):
+    shop = Site(site(split(lone, network.GATEWAY, "client")).run(3.0))
+    shop.set_address(ADDRESS)
+    shop.simulation.run(89.0)
+    assert shop.holders() == {lone, connected}
+    for step in range(500):
+        shop.simulation.run(90.0 + step / 50)
+        assert shop.client.arp_cache[ADDRESS] == connected
+    assert shop.holders() == {connected}
