@@ -9,6 +9,7 @@ from edge.sim import network
 from edge.sim.device.node import SimDevice
 from edge.sim.simulation import Simulation
 from node.failover import restarts
+from node.lease.protocol import EXTENDED_LEASE_MAX
 from tests.sim.test_commands import deploy, world
 from tests.sim.test_strict_groups import GROUP, STRICT, group_device, running
 
@@ -54,7 +55,7 @@ def test_rebooted_voters_wait_for_a_daemon_that_never_returns(world) -> None:
         world.nodes[name].cut_power()
         world.nodes[name].boot()
     assert group_device(world.run_for(GRACE - 6), 2) == holder
-    assert group_device(world.run_for(20), 2) != holder
+    assert group_device(world.run_for(EXTENDED_LEASE_MAX - GRACE + 10), 2) != holder
 
 
 def test_a_restored_voter_and_an_absent_one_start_no_second_copy(world) -> None:
@@ -69,7 +70,7 @@ def test_a_restored_voter_and_an_absent_one_start_no_second_copy(world) -> None:
     restored.restore_disk()
     restored.boot()
     absent.boot()
-    assert group_device(world.run_for(30), 2) != name
+    assert group_device(world.run_for(EXTENDED_LEASE_MAX + 4), 2) != name
 
 
 @pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
