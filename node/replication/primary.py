@@ -100,7 +100,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
-        self._sides.observe(inputs)
+        self._sides.observe(inputs, self.schedule.newest_sync_at(self.schedule.states))
         self.has_begun |= record.lineage.epoch == self._epoch
         new = record
         if not self.has_begun and (inputs.settings or record.history.marker):
@@ -222,8 +222,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(record.with_history(replace(record.history, marks=marks)))
 
     def _stop_if_superseded(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
+        is_boot = self.is_boot_pending and not self._sides.is_confirmed
         device = sides.superseding_device(
-            inputs, self.side(inputs), record.lineage.generation, is_boot=self.is_boot_pending
+            inputs, self.side(inputs), record.lineage.generation, is_boot=is_boot
         )
         if device and inputs.local.is_running:
             return UnitDecision(stop=f"{inputs.name(device)} has newer data")

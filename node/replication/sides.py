@@ -11,7 +11,10 @@ from node.failover.claims import Side
 from node.replication.inputs import UnitInput
 
 SETTLE_TIME = 10.0
-"""Seconds with a majority and without another original, after which a split is over."""
+"""Seconds with a majority and without another original, after which a split is over.
+
+A sync ends it sooner. Otherwise its side would still count in a fault that follows at once.
+"""
 SETTLED_WEIGHT = 1.0
 """The seconds that the time before a split counts for; less than any takeover takes."""
 UNOBSERVED_WEIGHT = 5.0
@@ -23,6 +26,12 @@ MAX_STEP_INTERVAL = 10.0
 class SideTracker(Struct):
     """Adds up the time that a unit's replicas have run on each kind of side."""
 
+    is_confirmed: bool = False
+    """Whether more than its early boot speaks for the original.
+
+    Either a standby has accepted a sync, or it had the gateway and has met a running rival.
+    Failover then decides, and a rival that has lost must not look like one that is still booting.
+    """
     _seconds: dict[Side, float] = field(default_factory=dict)
     _current: Side | None = None
     _since: float = 0.0
@@ -32,8 +41,8 @@ class SideTracker(Struct):
     def side(self) -> Side:
         return max(self._seconds, key=self._seconds.__getitem__, default=Side.NOT_SERVING)
 
-    def observe(self, inputs: UnitInput) -> None:
-        """Count the time since the last step."""
+    def observe(self, inputs: UnitInput, synced_at: float) -> None:
+        """Count the time since the last step. ``synced_at`` is the time of the newest copy."""
         now = inputs.now
         if self._observed_at is None:
             if inputs.local.is_running:
@@ -45,13 +54,16 @@ class SideTracker(Struct):
             self._add(self._current, elapsed)
         self._observed_at = now
         current = inputs.side if self._is_counting(inputs) else None
+        is_settled = now >= self._since + SETTLE_TIME or synced_at >= self._since
         if current != self._current:
             self._current = current
             self._since = now
-        elif current is Side.MAJORITY and now >= self._since + SETTLE_TIME:
+        elif current is Side.MAJORITY and is_settled:
             self._seconds = {current: SETTLED_WEIGHT}
         if current is not None:
             self._add(current, 0.0)
+        has_running_rival = inputs.primary is not None and inputs.primary.notice.is_running
+        self.is_confirmed |= synced_at > 0 or (has_running_rival and self.side >= Side.GATEWAY)
 
     def _is_counting(self, inputs: UnitInput) -> bool:
         """Return False once a rival is back, so that the result stays while the two settle it."""
@@ -68,7 +80,7 @@ def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boo
 
     Failover decides only between replicas that both run. The device that took over may have failed
     or rebooted since, and a power cut of the site may bring its predecessor back first. ``is_boot``
-    is whether this original was unused when the daemon started.
+    is whether this original was unused when the daemon started, and has not been confirmed since.
     """
     if side in {Side.UNKNOWN, Side.MAJORITY}:
         return ""
