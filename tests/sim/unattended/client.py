@@ -67,5 +67,6 @@ class Client:
         return None
 
     def _find_ready(self, node: SimDevice, slot: str) -> ContainerRun | None:
-        runs = (each for each in node.containers.running.values() if each.slot == slot)
+        backends = node.daemon.agent.observed.backends if node.daemon else ()
+        runs = (v for k, v in node.containers.running.items() if v.slot == slot and k in backends)
         return next((e for e in runs if e.ready_at <= self._site.now and not e.was_stopped), None)

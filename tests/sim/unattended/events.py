@@ -86,10 +86,10 @@ def _draw_duration(shop: Shop, rng: Random) -> int:
     takeover = shop.replicate.failover_after
     max_lag = shop.replicate.max_lag
     weights = {
-        (2, 20): 15,
+        (2, 20): 20,
         (takeover - 5, takeover + 8): 20,
-        (takeover + 15, takeover + 30): 60,
-        (120, 240): 4,
+        (takeover + 15, takeover + 22): 60,
+        (120, 200): 3,
         (max_lag + 20, max_lag + 60): 1,
     }
     (limits,) = rng.choices(list(weights), list(weights.values()))

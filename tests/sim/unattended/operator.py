@@ -20,8 +20,6 @@ from tests.sim.unattended.site import Site
 
 MANIFEST = Path("shop.toml")
 JOIN_FILE = Path("join.toml")
-DELIVERY_SECONDS = 25.0
-"""New hardware arrives no sooner than the broker misses the old device."""
 FAILOVER_TIME = re.compile(r"a failover takes about ([\d.]+) s")
 BOOT_FAILOVER_TIME = re.compile(r"about ([\d.]+) s after the boot")
 
@@ -56,7 +54,6 @@ class Operator:
 
     def replace_device(self, name: str) -> None:
         old = self._site.nodes[name].spec
-        self._wait(DELIVERY_SECONDS)
         self.require(f"node replace {name} --old-id {old.id} --yes --file {JOIN_FILE} --no-wait")
         new = self.boot_blank_device(old)
         self.require(f"node replace {name} --new-id {new.id} --powered-off --timeout 5m")

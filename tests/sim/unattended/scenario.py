@@ -18,7 +18,7 @@ from tests.sim.unattended import events
 from tests.sim.unattended.checks import OUTAGE_ALERTS, PREDICTION_MARGIN, Checker, Incident
 from tests.sim.unattended.events import SiteEvent
 from tests.sim.unattended.operator import Operator
-from tests.sim.unattended.shops import DRAWN_SHOPS, SHOPS, Shop
+from tests.sim.unattended.shops import DRAWN_SHOPS, LEASE, SHOPS, Shop
 from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 EVENTS = 15
@@ -27,6 +27,9 @@ SETTLE_INTERVAL = 3.0
 PAUSE_SECONDS = (0, 8)
 BOOT_GAP_SECONDS = (0, 8)
 """Devices boot at different speeds."""
+DELIVERY_SECONDS = 25.0
+"""New hardware arrives no sooner than the broker misses the old device."""
+RECONNECT_SECONDS = 3.0
 BLACKOUT_STEP = 150.0
 """Seconds between checks, once all devices have been off for that long."""
 
@@ -54,6 +57,7 @@ class UnattendedRun:
         self._operator = Operator(self.site, self._wait)
         self._rng = self._simulation.kernel.seeded_rng("unattended")
         self._counts = Counter(forks=0, promotions=0)
+        self._voters_informed_at = 0.0
 
     def play(self, script: Sequence[SiteEvent]) -> UnattendedResult:
         simulation = self._simulation
@@ -135,7 +139,8 @@ class UnattendedRun:
         age = event.seconds + settings.every + settings.failover_after + SYNC_SECONDS
         is_doubtful = age > settings.max_lag or "no-clock" in event.options
         is_primary_dead = incident.target == site.find_device("db").name
-        incident.may_promote = is_primary_dead and is_doubtful and not site.shop.is_strict
+        has_informed_voters = site.shop.is_strict and site.now >= self._voters_informed_at
+        incident.may_promote = is_primary_dead and is_doubtful and not has_informed_voters
         for node in site.nodes.values():
             node.cut_power()
         self._wait(min(event.seconds, BLACKOUT_STEP))
@@ -156,9 +161,12 @@ class UnattendedRun:
 
     def _replace(self, node: SimDevice) -> None:
         """Replace a dead device. Hardware arrives later than any failover."""
+        began_at = self._checker.incident.began_at
         self._await_service()
+        self._wait(max(RECONNECT_SECONDS, began_at + DELIVERY_SECONDS - self.site.now))
         self._checker.forget_disk(node.name)
         self._operator.replace_device(node.name)
+        self._voters_informed_at = self.site.now + LEASE / 2  # by the next renewal
         self._counts["replacements"] += 1
 
     def _await_service(self) -> None:

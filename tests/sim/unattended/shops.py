@@ -14,6 +14,7 @@ SECRET = "password"
 DATABASE = f"{DEPLOYMENT}/db~{SITE}"
 WEB = f"{DEPLOYMENT}/web~{SITE}"
 ADDRESS = "10.0.0.250"
+LEASE = 30
 DEFAULTS = Replicate()
 EXAMPLE = Replicate(every=10.0, failover_after=30.0)
 """The settings of the example shop in the manual."""
@@ -37,10 +38,11 @@ class Shop:
             "volumes": [f"{VOLUME}:/data"],
             "replicate": changed or True,
             "serves": [5432],
+            "health": {"tcp": ":5432", "every": "2s"},
             "secrets": {SECRET: "$PASSWORD"},
         }
         if self.is_strict:
-            database |= {"failover": "strict", "lease": "30s"}
+            database |= {"failover": "strict", "lease": f"{LEASE}s"}
         web = {
             "image": f"registry.example/web:{versions['web']}",
             "every": "site",
@@ -54,7 +56,7 @@ class Shop:
 
 SHOPS = {
     "three-strict": Shop(devices=3, replicate=EXAMPLE, is_strict=True),
-    "three": Shop(devices=3, replicate=EXAMPLE),
+    "three": Shop(devices=3, replicate=Replicate(every=20.0, failover_after=10.0, max_lag=120.0)),
     "pair": Shop(devices=2),
     "cabled-pair": Shop(devices=2, is_directly_cabled=True),
     "strict-pair": Shop(devices=2, replicate=EXAMPLE, is_strict=True),

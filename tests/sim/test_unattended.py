@@ -1,0 +1,54 @@
+"""Sites survive failure after failure with nobody repairing them."""
+
+import pytest
+
+from node.replication import standby
+from tests.sim.unattended import scenario
+
+PAST_FAULTS = {
+    "a returning cable rolls a pair back": ("pair", "cable:db:90", 1),
+    "a returning cable rolls three devices back": ("three", "cable:db:60", 1),
+    "a split leaves a wrong owner": ("three-strict", "split:db:59,power:db:60", 9),
+    "a pair stops replicating": ("pair", ",".join(["power:db:80"] * 4), 1),
+    "three devices stop replicating": ("three-strict", ",".join(["power:db:50"] * 6), 1),
+    "a dead device notifies nobody": ("three-strict", "death:db:400", 1),
+    "a power cut counts as lag": ("three-strict", "blackout:db:7200", 1),
+    "a copy waits for the clock": ("three-strict", "blackout:db:20+no-clock", 1),
+    "a copy is promoted without the lease": ("strict-pair", "power:db:90", 1),
+    "a replacement is no voter": ("three-strict", "death:spare:10,power:db:60", 1),
+}
+"""The shop, script and seed with which the checks find each fault in release 0.4.0."""
+
+
+@pytest.mark.slow
+def test_a_site_survives_random_events() -> None:
+    result = scenario.play(0, count=5)
+    assert not result.problems
+    assert result.counts["failovers"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", PAST_FAULTS)
+def test_a_past_fault_needs_nobody(fault: str) -> None:
+    result = scenario.play_script(*PAST_FAULTS[fault])
+    assert not result.problems
+    assert not result.counts["forks"]
+    assert not result.counts["promotions"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+def test_an_earlier_outage_does_not_decide_the_next_split(seed: int) -> None:
+    assert not scenario.play_script("pair", "death:copy:150,cable:db:80", seed).problems
+
+
+@pytest.mark.long
+def test_a_primary_with_the_clients_wins_a_split_soon_after_its_boot() -> None:
+    assert not scenario.play_script("pair", "power:db:10,split:db:80+clients").problems
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", ["cabled-pair", "pair", "three", "three-strict"])
+def test_the_checks_fail_without_takeovers(shop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(standby, "_may_take_over", lambda *_: False)
+    assert "outage" in scenario.play_script(shop, "power:db:80").codes
