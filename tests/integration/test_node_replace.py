@@ -5,6 +5,7 @@ import json
 import pytest
 
 from edge.ctl.output.exits import ExitCode
+from hub.alerts.lifecycle import RESOLVE_DELAY
 from tests.support import labs
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -108,4 +109,10 @@ def test_the_site_is_healthy_when_all_of_its_devices_are_new(lab):
     wait_for_copy(lab, "n1")
     assert lab.rows("site", "voters", "store")["held_by"] == list(NODES)
     assert in_container(lab, "n2", "cat data/sales") == "sold"
-    labs.wait(lambda: lab.edgectl("status", code=None).returncode == 0, "a healthy site")
+
+    def is_healthy():
+        status = lab.edgectl("status", code=None)
+        print(status.stdout)
+        return status.returncode == 0
+
+    labs.wait(is_healthy, "the end of all alerts", within=RESOLVE_DELAY + 60, every=10)
