@@ -194,6 +194,26 @@ def test_device_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
     assert (ours, done.returncode) == ([], 0), done.stderr
 
 
+@pytest.mark.parametrize("name", ["podman.socket", "podman.service"])
+def test_podman_can_start_during_a_shutdown(name: str) -> None:
+    """A start fails if it conflicts with a stop, and waits for the stop of any ordered unit."""
+    dump = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", "edge-leave.service", "edge-node.service", name],
+        capture_output=True,
+        check=False,  # Tutti's programs are not installed
+        env={
+            "PATH": "/usr/bin:/bin",
+            "SYSTEMD_LOG_LEVEL": "debug",
+            "SYSTEMD_UNIT_PATH": f"{ROOT}/node/systemd:",
+        },
+        text=True,
+    ).stdout.split(f" Unit {name}:")[1]
+    kinds = "Requires|Conflicts" + ("|Before|After" if name == "podman.service" else "")
+    related = set(re.findall(rf"\t(?:{kinds}): (\S+)", dump))
+    assert "system.slice" in related
+    assert not {unit for unit in related if unit.endswith((".target", ".service"))}
+
+
 def test_the_daemon_may_read_but_not_set_the_clock_status() -> None:
     """Otherwise scheduled jobs wait five minutes after each boot, except with timesyncd."""
     text = UNITS["edge-node.service"].read_text()

@@ -27,6 +27,7 @@ class ReplicationProcess:
         self._is_unit = is_unit
         self._worker = SocketWorker((*COMMAND, str(notes)), UNIT_SOCKET if is_unit else "")
         self._jobs = 0
+        self._watched: socket.socket | None = None
         self.failure = ""
         """Why the process did not answer the last job, or "" if it did."""
 
@@ -41,6 +42,7 @@ class ReplicationProcess:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)  # noqa: FBT003 - the socket API
         self._jobs += 1
+        self._unwatch()
         try:
             with ours:
                 with theirs:
@@ -52,19 +54,40 @@ class ReplicationProcess:
                 self.failure = ""
                 return result
         except OSError as error:
-            self._worker.disconnect()
-            with suppress(OSError):
-                self._worker.connect()  # a new process resumes what the old one had paused
+            self._restart()  # a new process resumes what the old one had paused
             name = "edge-replication.service" if self._is_unit else "the replication process"
             self.failure = f"{name} failed: {error.strerror or error}"
             return JobResult(problem=self.failure)
         finally:
             self._jobs -= 1
+            if self._is_unit and not (self._jobs or self.failure):
+                self._watch()
 
     def stop_if_idle(self) -> None:
         """Let the process exit unless it has a job. It then forgets what the copies contain."""
         if not self._jobs:
+            self._unwatch()
             self._worker.disconnect()
+
+    def _watch(self) -> None:
+        """Restart the process if it dies before the next job.
+
+        That job may be the handover of a shutdown, during which systemd refuses to start the unit.
+        """
+        with suppress(OSError):
+            self._watched = self._worker.connect()
+            asyncio.get_running_loop().add_reader(self._watched, self._restart)
+
+    def _unwatch(self) -> None:
+        if self._watched is not None:
+            asyncio.get_running_loop().remove_reader(self._watched)
+            self._watched = None
+
+    def _restart(self) -> None:
+        self._unwatch()
+        self._worker.disconnect()
+        with suppress(OSError):
+            self._worker.connect()
 
     @staticmethod
     async def _read_replies(replies: socket.socket, on_pause: Callable[[bool], None]) -> JobResult:
