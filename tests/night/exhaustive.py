@@ -563,6 +563,12 @@ EXHAUSTIVE_PARTS = {
         stock(13, "shipping"),
         ("node/systemd", "node/images", "node/bundles"),
     ),
+    "stock-13-replication": Part(
+        25,
+        "a replicated database through a reboot and power cuts on two Debian 13 devices",
+        stock(None, "replication"),
+        (*REPLICATION, "node/systemd"),
+    ),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak"), PACKAGES),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak"), PACKAGES),
     "debian-install-12": Part(

@@ -43,14 +43,15 @@ def on_debian(release: int, name: str) -> tuple[str]:
     return (f"{integration(name)[0]} -k {DEBIAN_SELECTIONS[release]}",)
 
 
-def stock(release: int, wanted: str) -> tuple[str]:
-    """Return the step that runs some files of tests/stock on one Debian release."""
+def stock(release: int | None, wanted: str) -> tuple[str]:
+    """Return the step that runs some files of tests/stock, on one Debian release or on all."""
     others = (name for name in STOCK_FILES.split() if name not in wanted.split())
     ignored = (f"--ignore=tests/stock/test_{name}.py" for name in others)
-    return (f"stock -k {DEBIAN_SELECTIONS[release]} {' '.join(ignored)}",)
+    selection = f"-k {DEBIAN_SELECTIONS[release]} " if release else ""
+    return (f"stock {selection}{' '.join(ignored)}",)
 
 
 DEBIAN_SELECTIONS = {12: "bookworm", 13: "\"'not bookworm'\""}
 STOCK_SYSTEM = "apparmor compose hub sandbox uninstall"
 STOCK_NETWORK = "firewalls tunnel"
-STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} floating_address shipping soak"
+STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} floating_address replication shipping soak"

@@ -166,12 +166,17 @@ def boot(lab: Lab, suite: str, number: int, disk: Disk | None = None) -> Iterato
     """Boot a guest without Tutti, named ``guest1`` for number 1."""
     disk = disk or base_disk(suite)
     with debian.machines(lab, disk, f"guest{number}", first=number) as (machine,):
-        device = Device(machine, lab, suite)
-        registry = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
-        device.write("/etc/containers/registries.conf.d/lab.conf", registry)
-        # No mirror is in reach, and none is needed.
-        device.run(": >/etc/apt/sources.list; rm -rf /var/lib/apt/lists/*")
-        yield device
+        yield configure(machine, lab, suite)
+
+
+def configure(machine: Machine, lab: Lab, suite: str) -> Device:
+    """Let a new guest use the lab's registry."""
+    device = Device(machine, lab, suite)
+    registry = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
+    device.write("/etc/containers/registries.conf.d/lab.conf", registry)
+    # No mirror is in reach, and none is needed.
+    device.run(": >/etc/apt/sources.list; rm -rf /var/lib/apt/lists/*")
+    return device
 
 
 @contextmanager

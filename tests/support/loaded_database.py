@@ -34,6 +34,7 @@ class LoadedDatabase:
     port: int
     committed: dict[int, float] = field(default_factory=dict)
     """Row → when its commit was acknowledged, by the monotonic clock."""
+    write_interval: float = WRITE_INTERVAL
     _next_row: int = 0
 
     def create(self, settings: str) -> "LoadedDatabase":
@@ -116,11 +117,11 @@ class LoadedDatabase:
         wait(lambda: len(self.committed) > count, "a commit", within=180)
 
     def _write(self, done: threading.Event) -> None:
-        while not done.wait(WRITE_INTERVAL):
+        while not done.wait(self.write_interval):
             if (connected := self.connect()) is None:
                 continue
             with suppress(psycopg.Error), connected[1] as connection:
-                while not done.wait(WRITE_INTERVAL):
+                while not done.wait(self.write_interval):
                     self._next_row += 1
                     connection.execute(
                         "INSERT INTO rows VALUES (%s, repeat('x', 500))", (self._next_row,)
