@@ -278,6 +278,15 @@ class DataCoordinator(Struct, kw_only=True):
         )
         return tuple(filter(None, statuses))
 
+    def lacks_data(self, deployment: str) -> bool:
+        """Return whether a replicated unit's original is lost, and this device has no copy."""
+        machines = (
+            self.machines[name]
+            for name, inputs in self.inputs.items()
+            if inputs.settings and inputs.unit.deployment == deployment
+        )
+        return any(each.original.lost_at is not None and not each.copy for each in machines)
+
     def tail_statuses(self) -> tuple[TailStatus, ...]:
         """Return the newest tails for the status report."""
         return self.tail_log.statuses(self._site.stored if self._site else None)

@@ -16,8 +16,8 @@ from node.replication.standbys import StandbySchedule
 
 STEP_MARGIN = 5.0
 """The most seconds until the primary's next step; a copy leaves the list that much earlier."""
-RANK_REFRESH_INTERVAL = 600.0
-"""Seconds between changes of `CurrentCopy.min_rank`, each of which is a write on every voter."""
+RANK_REFRESH_FRACTION = 0.5
+"""The part of ``max_lag`` after which `CurrentCopy.min_rank` changes; each voter then writes."""
 
 
 class CopyListWriter(Struct):
@@ -37,14 +37,17 @@ class CopyListWriter(Struct):
         recent = sorted(self._synced_at, key=self._synced_at.__getitem__)[-settings.copies :]
         self._synced_at = {each: self._synced_at[each] for each in recent}
         current = sorted(each for each in recent if self._synced_at[each] >= oldest)
-        self._listed = {each: entry for each in current if (entry := self._entry(inputs, each))}
+        max_age = RANK_REFRESH_FRACTION * settings.max_lag
+        self._listed = {e: entry for e in current if (entry := self._entry(inputs, e, max_age))}
         entries = tuple(entry for entry, _ in self._listed.values())
         return CopyList(settings.max_lag, entries, is_behind=now - newest > settings.max_lag)
 
-    def _entry(self, inputs: UnitInput, device: str) -> tuple[CurrentCopy, float] | None:
+    def _entry(
+        self, inputs: UnitInput, device: str, max_age: float
+    ) -> tuple[CurrentCopy, float] | None:
         entry = self._listed.get(device)
         notice = inputs.notice_of(device)
-        is_due = entry is None or inputs.now >= entry[1] + RANK_REFRESH_INTERVAL
+        is_due = entry is None or inputs.now >= entry[1] + max_age
         if is_due and notice and notice.role == "copy":
             return CurrentCopy(device_hash(device), notice.rank), inputs.now
         return entry

@@ -14,10 +14,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from node.containers.set_aside import Tail
+from node.lease.copy_notes import CopyList
 from node.replication.inputs import PeerData, RecordChange, UnitInput
 from node.replication.lineage import Lineage, Position, Takeover, epoch_hash
 from node.replication.models import Snapshot
-from node.replication.orders import SyncOffer
+from node.replication.orders import OrderResult, SyncOffer
 from node.replication.records import Divergence, History, UnitRecord
 from node.replication.standbys import StandbySchedule
 
@@ -84,6 +85,13 @@ class ForkDetector(Struct):
         if now < self._alone_since + failover_after:
             self.wake_at = self._alone_since + failover_after
         return self.wake_at is None
+
+
+def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
+    """Store which takeovers can leave a tail. A primary may sync on without learning of one."""
+    if not copies.current:
+        return record
+    return record.with_divergence(min_rank=min(each.min_rank for each in copies.current))
 
 
 def note_standby_change(inputs: UnitInput, old: UnitRecord, change: RecordChange) -> RecordChange:
@@ -169,7 +177,8 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
         marks=history.marks,
     )
     tail = None
-    if takeover.lag is not None and not history.divergence.is_fork:
+    is_recent = common.rank >= history.divergence.min_rank
+    if takeover.lag is not None and is_recent and not history.divergence.is_fork:
         tail = Tail(new.history.cause.group, inputs.next_tail, takeover.lag, takeover.taken_at)
     history = replace(
         new.history,
@@ -181,9 +190,13 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
     return RecordChange(new.with_history(history))
 
 
-def after_comparison(record: UnitRecord, unchanged: Snapshot | None) -> RecordChange:
-    """Continue a demotion, given the snapshot that the volumes are equal to, if any."""
-    if unchanged is None:
+def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult) -> RecordChange:
+    """Continue a demotion, given how the volumes compare with the successor's first state."""
+    if (unchanged := result.snapshot) is None:
+        # Without a lease, containers write on while no daemon runs that could set the flag.
+        settings = inputs.settings if inputs.failover != "strict" else None
+        if settings and result.unsynced_for > settings.lag_limit:
+            record = record.with_divergence(tail=None)
         return _set_aside(record.with_divergence(common=None))
     new = replace(record.with_divergence(common=None, tail=None), snapshot=unchanged)
     text = "the takeover lost no writes, so the data here becomes a copy"

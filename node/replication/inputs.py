@@ -25,6 +25,8 @@ class PeerData(Struct, frozen=True, kw_only=True):
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
     """The seconds for which it was already lost, but within its failure timeout."""
+    side: Side = Side.UNKNOWN
+    """From its claim to the replicas, if it has one."""
 
 
 class RevisionInfo(Struct, frozen=True, kw_only=True):

@@ -66,7 +66,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         anchor = self.failover.movable.get(Slot(spec.anchors[0]))
         owner, term = self._owner(spec)
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
-        peers = [self._peer_data(each, reachable) for each in announced]
+        peers = [self._peer_data(spec, each, reachable) for each in announced]
         unseen = (each for each in view.peers.values() if each.state == "unknown")
         return UnitInput(
             me=ledger.me,
@@ -147,18 +147,22 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         )
         return sorted(matches, key=lambda e: (e.device, e.notice.generation, e.key == key))
 
-    def _peer_data(self, announcement: Announcement, reachable: Collection[str]) -> PeerData:
+    def _peer_data(
+        self, spec: UnitSpec, announcement: Announcement, reachable: Collection[str]
+    ) -> PeerData:
         device = announcement.device
         notice = announcement.notice
         node = self.failover.nodes.get(device)
         is_broken = node is not None and bool(node.trouble) and not notice.is_running
         is_present = device in reachable and not is_broken
+        claim = read_claim(self.failover.view, device, spec.anchors[0])
         return PeerData(
             device=device,
             notice=notice,
             is_present=is_present,
             details=announcement.details,
             tolerated_for=self.failover.view.peers[device].tolerated_for,
+            side=claim.side if claim else Side.UNKNOWN,
         )
 
     def _in_contact(self, reachable: Collection[str], seconds: float) -> frozenset[str]:

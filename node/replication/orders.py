@@ -138,6 +138,8 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     problem: str = ""
     is_remote: bool = False
     """Whether the problem is the neighbour's or the network's."""
+    unsynced_for: float = 0.0
+    """For a `CompareOrder`: the seconds for which the volumes were written after the last sync."""
     has_pause_failed: bool = False
     """Whether a pause gave no snapshot, or was left out as hopeless."""
     is_refused: bool = False

@@ -112,6 +112,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             self._epoch = new.lineage.epoch
         new = _with_news(inputs, self._reserve_numbers(new))
         new = self.forks.observe(inputs, new, self.schedule)
+        new = divergence.note_current_copies(new, self.list_copies(inputs))
         self.start_condition = _start_condition(inputs, new)
         if new != record:
             return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
@@ -239,6 +240,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
                 return divergence.demote_replaced(inputs, record)
             if not is_running:
                 return divergence.demote_loser(inputs, record, rival)
+            if inputs.local.is_healthy and self.side(inputs) > rival.side > Side.NOT_SERVING:
+                return self._declare_newest(inputs, record)  # before a restart can undo the win
         has_newer = inputs.settings and outdated.newer_peers(inputs, record)
         is_disputed = (rival or has_newer) and not (rival and rival.notice.is_running)
         if not (is_running and is_disputed):
@@ -246,9 +249,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif self._rival_since is None:
             self._rival_since = inputs.now
         elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (is_outranked or has_newer):
-            self.schedule.expedite(inputs.now)
-            return RecordChange(with_highest_generation(inputs, record))
+            return self._declare_newest(inputs, record)
         return None
+
+    def _declare_newest(self, inputs: UnitInput, record: UnitRecord) -> RecordChange:
+        self.schedule.expedite(inputs.now)
+        return RecordChange(with_highest_generation(inputs, record))
 
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether the move to this device has succeeded."""

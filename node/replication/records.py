@@ -46,6 +46,8 @@ class Divergence(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     is_fork: bool = True
     """False while an original is known to have no more writes than a takeover may lose."""
+    min_rank: tuple[int, int, int] = (0, 0, 0)
+    """That holds only for a takeover from a copy of at least this `Snapshot.rank`."""
     takeovers: tuple[Takeover, ...] = ()
     """The last ones in the data's history, the newest last."""
     common: Snapshot | None = None

@@ -266,8 +266,9 @@ class ReplicationService(OptionalService):
         local = podman_volumes.unit_volumes(await self.volumes.listing(), unit)
         folders = {name: each.folder for name, each in local.items()}
         job = jobs.CompareJob(folders, order.marker, order.snapshot.position)
-        if not (await self.require(unit.key, job)).is_unchanged:
-            return OrderResult()
+        result = await self.require(unit.key, job)
+        if not result.is_unchanged:
+            return OrderResult(unsynced_for=result.unsynced_for)
         specs = tuple(each.spec for each in local.values())
         return OrderResult(snapshot=replace(order.snapshot, volumes=specs))
 

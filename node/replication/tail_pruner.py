@@ -105,11 +105,13 @@ class TailPruner(Struct):
         await self.volumes.listing()
 
     def _is_needed(self, tail: StoredTail) -> bool:
-        """Return whether a tail is being created or promoted, or a workload has ever used it."""
+        """Return whether a tail is being created, may be promoted, or was ever in use."""
         coordinator = self.coordinator
         agent = coordinator.loop.agent
         name = tail.status.deployment
         if any(each.startswith(f"{name}/") for each in coordinator.reserved):
+            return True
+        if coordinator.lacks_data(name):  # the tail may be all that is left
             return True
         revisions = (*agent.revisions.values(), *agent.ledger.deployments.values())
         used = {v for e in revisions if e.name == name for v in all_named_volumes(e.workloads)}

@@ -61,7 +61,7 @@ def step_transition(
     if state.is_gathered and history.replacement:
         return RecordChange(record.with_history(replace(history, replacement=None)))
     if state.comparison and history.divergence.common:
-        return divergence.after_comparison(record, state.comparison.snapshot)
+        return divergence.after_comparison(inputs, record, state.comparison)
     target = record.peer if record.role == "demoting" else ""
     move: MoveState = "starting" if record.peer and record.role == "promoting" else ""
     was_in_use = record.role == "demoting" or history.is_chosen

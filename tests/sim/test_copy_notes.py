@@ -30,6 +30,13 @@ def test_copy_that_was_behind_waits_and_full_voters_stop_no_replica():
 
 
 @pytest.mark.long
+def test_restored_standby_waits():
+    disk = (fault("save-disk", "n2@50s"), fault("restore-disk", "n2@120s-130s"))
+    manifest = database("strict", max_lag=30.0)
+    assert not running(run_site(manifest, *disk, fault("kill", "n1@120s"), until=220, devices=3))
+
+
+@pytest.mark.long
 def test_available_copy_waits_beyond_max_lag():
     assert not running(after_power_cut(failover="available"))
 

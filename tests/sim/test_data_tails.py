@@ -89,6 +89,32 @@ def test_data_without_a_stored_flag_is_a_fork(is_known, expected):
     assert set_aside(simulation.run_for(30)) == [("n1", expected)]
 
 
+@pytest.mark.long
+def test_writes_beside_a_dead_daemon_are_a_fork_after_a_power_cycle():
+    faults = (fault("crash", "n1@40s"), fault("kill", "n1@100s-105s"))
+    assert set_aside(run_site(database(max_lag=30), *faults, until=140.0)) == [("n1", "fork")]
+
+
+@pytest.mark.long
+def test_primary_that_synced_on_after_an_unnoticed_takeover_leaves_a_fork():
+    cuts = ("n3@58.3s-75s", "n2@58.3s-310s", "n1@300s-310s", "n3@300s-310s")
+    faults = (parse_link_cut("hub@30s", NODES), fault("unplug", "n1@40s-90s"))
+    faults += tuple(fault("kill", each) for each in cuts)
+    assert ("n1", "fork") in set_aside(run_site(database(), *faults, until=360.0, devices=3))
+
+
+@pytest.mark.long
+def test_tail_is_needed_while_the_original_is_lost_and_there_is_no_copy():
+    simulation = run_site(database(), fault("kill", "n1@37s-70s"), until=70.0)
+    while not set_aside(simulation):
+        simulation.run_for(0.1)
+    coordinator = simulation.nodes["n1"].daemon.driver.coordinator
+    assert not coordinator.lacks_data("db")
+    simulation.nodes["n2"].cut_power()
+    simulation.run_for(10)
+    assert coordinator.lacks_data("db")
+
+
 def test_primary_that_wrote_nothing_after_its_last_sync_becomes_a_copy(monkeypatch):
     simulation = run_site(database(), until=20.0)
     first = simulation.nodes["n1"]

@@ -91,6 +91,12 @@ def test_keep_original_still_prefers_an_unplugged_original():
     assert writer(site(unplug("n1"), rejoin="keep_original").run(130.0)) == "n1"
 
 
+@pytest.mark.long
+def test_winner_keeps_its_data_if_it_restarts_soon_after_the_split():
+    simulation = site(split("n2", network.GATEWAY), fault("stop", "n1@98s")).run(140.0)
+    assert diverged(simulation) == {"n2"}
+
+
 def test_directly_cabled_pair_fails_over():
     simulation = site(fault("kill", "n1@40s"))
     simulation.network.cable_directly("n1", "n2")

@@ -96,10 +96,20 @@ class SimDriver(OptionalService):
         if isinstance(order, orders.CheckOrder):
             return OrderResult(check=self.context.storage.check(unit, order))
         if isinstance(order, orders.CompareOrder):
-            return OrderResult(snapshot=self.context.storage.compare(unit, order))
+            return self._compare(unit, order)
         if isinstance(order, orders.InspectOrder):
             return self._inspect(unit, order)
         return self._change_folders(unit, order)
+
+    def _compare(self, unit: Unit, order: orders.CompareOrder) -> OrderResult:
+        storage = self.context.storage
+        volumes = storage.find_volumes(unit.deployment, unit.all_volumes).values()
+        writes = self.context.oracle.writes
+        _, sent = storage.sent.get(order.marker, (None, {}))
+        synced = {row for each in sent.values() for row in each.rows}
+        times = [writes[row].at for each in volumes for row in each.files.rows if row not in synced]
+        unsynced_for = max(times) - min(times) if sent and times else 0.0
+        return OrderResult(snapshot=storage.compare(unit, order), unsynced_for=unsynced_for)
 
     def _change_folders(self, unit: Unit, order: Order) -> OrderResult:
         storage = self.context.storage

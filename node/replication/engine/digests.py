@@ -1,9 +1,10 @@
 """Digests of whole volumes, which show whether a former primary wrote after its last sync."""
 
 import hashlib
+import os
 import stat
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -42,12 +43,18 @@ def digest_index(index: CopyIndex) -> VolumesDigest:
 
 def read_file_times(folders: Iterable[str]) -> int:
     """Return `VolumesDigest.file_times` for the volumes in these folders."""
-    total = 0
+    return sum(_time_checksum(each.st_size, each.st_mtime_ns) for each in _files(folders))
+
+
+def read_last_write_time(folders: Iterable[str]) -> float:
+    """Return the wall time of the last write. A program may set a modification time ahead."""
+    return max((min(each.st_mtime, each.st_ctime) for each in _files(folders)), default=0.0)
+
+
+def _files(folders: Iterable[str]) -> Iterator[os.stat_result]:
     for folder in folders:
         with open_folder(Path(folder)) as descriptor:
-            files = (e for _, e in reading.walk(descriptor) if stat.S_ISREG(e.st_mode))
-            total += sum(_time_checksum(each.st_size, each.st_mtime_ns) for each in files)
-    return total
+            yield from (e for _, e in reading.walk(descriptor) if stat.S_ISREG(e.st_mode))
 
 
 def _time_checksum(size: int, mtime_ns: int) -> int:

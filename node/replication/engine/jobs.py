@@ -221,7 +221,8 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     emptied: tuple[str, ...] = ()
     """For `CheckJob`: the volumes that had files in the previous marker, and have none."""
     is_unchanged: bool = False
-    """For `CompareJob`."""
+    unsynced_for: float = 0.0
+    """Both for `CompareJob`; see `markers.unsynced_seconds`."""
     needed_bytes: int = 0
     """For `CloneSizeJob`."""
     points: tuple[PointInfo, ...] = ()

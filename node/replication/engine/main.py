@@ -181,7 +181,10 @@ class JobRunner:
                 on_pause=self._notify_pause,
                 notes=self._notes,
             )
-            return JobResult(is_unchanged=markers.is_unchanged(self._store.folder, job, scan))
+            return JobResult(
+                is_unchanged=markers.is_unchanged(self._store.folder, job, scan),
+                unsynced_for=markers.unsynced_seconds(self._store.folder, job),
+            )
 
     def _manage_spares(self, job: jobs.SpareJob) -> JobResult:
         if isinstance(job, jobs.DropSparesJob):

@@ -7,6 +7,7 @@ been restored from an older image.
 import hashlib
 import os
 import stat
+import time
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -29,6 +30,8 @@ TRANSIENT_SUFFIXES = (b".pid", b".lock")
 """Programs remove such files when they stop."""
 MAX_EAGER_INDEX_BYTES = MIB
 """Volumes with a larger index, from about 200 MB, get their digest only once they are idle."""
+IDLE_REFRESH_INTERVAL = 300.0
+"""Seconds between writes of an idle volume's `Marker.synced_at`."""
 
 
 class Marker(Struct, frozen=True):
@@ -43,6 +46,8 @@ class Marker(Struct, frozen=True):
     """The volumes that their workload has emptied before, which are never reported."""
     digest: VolumesDigest | None = None
     """The volumes at ``position``. Release 0.4.0 drops it when it writes the marker."""
+    synced_at: float = 0.0
+    """The wall time of a recent sync, by the clock that also sets the files' times."""
 
 
 def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
@@ -51,14 +56,28 @@ def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
     filled = _hash_names(e for e in job.volumes if _has_data(index.file_names(e.encode())))
     spools = (old.spools | (old.filled - filled)) & _hash_names(job.volumes)
     digest = digests.digest_index(index) if index.size() <= MAX_EAGER_INDEX_BYTES else None
-    _write_marker(store, job.marker, Marker(job.position, filled, spools=spools, digest=digest))
+    marker = Marker(job.position, filled, spools=spools, digest=digest, synced_at=time.time())
+    _write_marker(store, job.marker, marker)
 
 
 def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position | None) -> None:
-    """Add a missing digest to the marker, if ``index`` still describes the sync ``committed``."""
+    """Refresh the marker's time, and add a digest if ``index`` still describes ``committed``."""
+    if (marker := _read_marker(store, job.marker)) is None:
+        return
+    if marker.digest is None and marker.position == committed:
+        marker = replace(marker, digest=digests.digest_index(index))
+    if abs(time.time() - marker.synced_at) >= IDLE_REFRESH_INTERVAL:
+        marker = replace(marker, synced_at=time.time())
+    _write_marker(store, job.marker, marker)
+
+
+def unsynced_seconds(store: Path, job: CompareJob) -> float:
+    """Return for how long, at least, the volumes were written after their last sync."""
     marker = _read_marker(store, job.marker)
-    if marker and marker.digest is None and marker.position == committed:
-        _write_marker(store, job.marker, replace(marker, digest=digests.digest_index(index)))
+    if marker is None or not marker.synced_at:
+        return 0.0
+    written_at = digests.read_last_write_time(job.volumes.values())
+    return max(0.0, written_at - marker.synced_at - IDLE_REFRESH_INTERVAL)
 
 
 def is_unchanged(store: Path, job: CompareJob, scan: SnapshotTaker) -> bool:
@@ -86,7 +105,7 @@ def check_volumes(store: Path, job: CheckJob) -> JobResult:
     else:
         existing = _hash_names(name for name, each in job.volumes.items() if Path(each).is_dir())
         spools |= (old.filled & existing) - filled
-    marker = Marker(current.position, filled, emptied, spools, current.digest)
+    marker = replace(current, filled=filled, emptied=emptied, spools=spools)
     is_written = bool(job.marker) and _write_marker(store, job.marker, marker)
     return JobResult(
         sent=previous.position if previous else None,

@@ -61,7 +61,7 @@ def test_clock_decides_until_a_restarted_primary_has_synced():
 def test_an_hour_of_syncs_changes_the_list_a_few_times():
     writer = CopyListWriter()
     lists = {listed(writer, at, at, replace(COPY, sync=at)) for at in range(0, 3600, 10)}
-    assert len(lists) == 6
+    assert len(lists) == 12
 
 
 def test_idle_copy_is_still_recent_after_a_boot(tmp_path):

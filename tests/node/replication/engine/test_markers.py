@@ -2,6 +2,8 @@
 
 import os
 import shutil
+import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -127,3 +129,18 @@ def test_large_volume_gets_its_digest_when_it_is_idle(pair, monkeypatch):
     assert not is_unchanged(pair, 2)
     pair.sync()
     assert is_unchanged(pair, 2)
+
+
+@pytest.mark.parametrize(("has_idle_sync", "expected"), [(False, 3300), (True, 0)])
+def test_file_times_reveal_writes_long_after_the_last_sync(
+    pair, monkeypatch, has_idle_sync, expected
+):
+    with monkeypatch.context() as patch:
+        patch.setattr(markers, "time", SimpleNamespace(time=lambda: time.time() - 3600))
+        pair.sync("final")
+    if has_idle_sync:
+        pair.sync()
+    (pair.volume / "rows").write_bytes(b"sale")
+    check(pair)
+    job = jobs.CompareJob({VOLUME: str(pair.volume)}, pair.marker, Position(1, 2))
+    assert pair.sender.run(job).unsynced_for == pytest.approx(expected, abs=60)
