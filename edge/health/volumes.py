@@ -25,7 +25,8 @@ def check_lost_data(rows: FleetRows) -> Iterator[Problem]:
         device = rows.devices.get(volume.node)
         subject = deployment_subject(volume.slot, device.site if device else "")
         summary = f"{volume.summary}; {volume.remedies}"
-        yield Problem(Kind.VOLUME_LEFT_BEHIND, subject, "error", summary, volume.command)
+        code = "replicated" if volume.is_replicated else ""
+        yield Problem(Kind.VOLUME_LEFT_BEHIND, subject, "error", summary, volume.command, code=code)
     for name in rows.detached:
         summary = f"no replica mounts the data in {name} any more"
         advice = "mount the volume in the manifest, or delete its data: edgectl volumes remove"

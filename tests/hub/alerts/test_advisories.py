@@ -1,7 +1,10 @@
 """Advisory alerts, and the single notification of a tail."""
 
+from msgspec.structs import replace
+
 from edge.ctl.fleet import overview
-from edge.health import Kind, Problem, Subject
+from edge.health import Kind, Problem, Subject, volumes
+from edge.placement.left_behind import LeftBehindVolume
 from hub.alerts import detection, finished_excursions, lifecycle, loop, storage
 from tests.support.builders import NOW
 from tests.support.health import api_rows, hub
@@ -67,3 +70,14 @@ def test_a_tail_hides_no_fork():
     assert tail.id != fork.id
     (changed,) = fleet.run(200, volume(1, "error", Kind.VOLUME_DIVERGED))
     assert changed.is_critical
+
+
+def test_a_returning_device_has_time_to_set_its_replicated_volume_aside():
+    left = LeftBehindVolume(
+        volume="data", node="n2", slot="shop/db.1", runs_on="n1", is_replicated=True
+    )
+    (problem,) = volumes.check_lost_data(replace(ROWS, left_behind=(left,)))
+    fleet = Hub()
+    fleet.run(30, problem)
+    assert not fleet.state.alerts.open
+    assert [each.is_critical for each in fleet.run(120, problem)] == [True]
