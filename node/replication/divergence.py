@@ -2,6 +2,7 @@
 
 - *Unchanged* since the sync from which its successor started: it becomes a copy.
 - A *tail*: it has only the writes that an automatic takeover may lose.
+- *Replaced*: the same, but an operator promoted the copy. It is never removed automatically.
 - A *fork*: anything else, including data of which too little is known.
 
 A tail takes two proofs. The successor announces the `Takeover` by which it got the data, and the
@@ -178,14 +179,16 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
     )
     tail = None
     is_recent = common.rank >= history.divergence.min_rank
-    if takeover.lag is not None and is_recent and not history.divergence.is_fork:
+    is_within_limit = is_recent and not history.divergence.is_fork
+    is_replaced = is_within_limit and takeover.lag is None
+    if is_within_limit and takeover.lag is not None:
         tail = Tail(new.history.cause.group, inputs.next_tail, takeover.lag, takeover.taken_at)
     history = replace(
         new.history,
         marker=history.marker,
         newer_on=winner.device,
         newer_generation=winner.notice.generation,
-        divergence=Divergence(common=common, tail=tail),
+        divergence=Divergence(common=common, tail=tail, is_replaced=is_replaced),
     )
     return RecordChange(new.with_history(history))
 
@@ -196,9 +199,10 @@ def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult)
         # Without a lease, containers write on while no daemon runs that could set the flag.
         settings = inputs.settings if inputs.failover != "strict" else None
         if settings and result.unsynced_for > settings.lag_limit:
-            record = record.with_divergence(tail=None)
+            record = record.with_divergence(tail=None, is_replaced=False)
         return _set_aside(record.with_divergence(common=None))
-    new = replace(record.with_divergence(common=None, tail=None), snapshot=unchanged)
+    record = record.with_divergence(common=None, tail=None, is_replaced=False)
+    new = replace(record, snapshot=unchanged)
     text = "the takeover lost no writes, so the data here becomes a copy"
     return RecordChange(new, text, cause="unchanged")
 

@@ -10,6 +10,7 @@ from edge.sim.scenario.faults import parse_link_cut
 from hub.api import health_rows, rollout_rows
 from node.replication.record_files import FORKS_FILE
 from tests.sim.data_helpers import NODES, copy_on, database, fault, run_site, running
+from tests.sim.test_data import promote
 from tests.sim.test_data_history import RESTORED_DISK
 
 
@@ -55,6 +56,14 @@ def test_returning_primary_classifies_its_data(mode, devices, kind, max_lag, exp
     assert problem.kind is (Kind.VOLUME_TAIL if expected == "tail" else Kind.VOLUME_DIVERGED)
     assert problem.severity == ("uncertain" if expected == "tail" else "error")
     assert runner.check_invariants(simulation) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("lost_at", "expected"), [(37, "replaced"), (90, "fork")])
+def test_promotion_after_a_site_power_cut_leaves_a_fork_only_beyond_max_lag(lost_at, expected):
+    faults = (fault("kill", f"n1@{lost_at}s-200s"), fault("kill", "n2@37s-120s"))
+    simulation = promote(run_site(database(max_lag=30), *faults, until=160.0), "n2")
+    assert set_aside(simulation.run(240.0)) == [("n1", expected)]
 
 
 @pytest.mark.long
