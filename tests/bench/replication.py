@@ -83,14 +83,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run_benchmark(args: argparse.Namespace) -> Report:
     results = [PARTS[name](args) for name in args.part or PARTS]
+    database_notes = (
+        f"{args.rate:g} transactions a second, and a sync every {args.every:g} s",
+        f"with a restore point, a sync every {POINTS_INTERVAL:g} s",
+    )
     return Report(
         bench="replication",
         figures=tuple(each for figures, _ in results for each in figures),
         targets=tuple(each for _, targets in results for each in targets),
-        notes=(
-            f"{args.rate:g} transactions a second, and a sync every {args.every:g} s",
-            f"with a restore point, a sync every {POINTS_INTERVAL:g} s",
-        ),
+        notes=() if args.part == ["takeover"] else database_notes,
     )
 
 
