@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import inf
 
-from edge.health import Problem
+from edge.health import Kind, Problem
 from edge.sim.network import BROKER
 from node.device.event import Event
 from tests.sim.unattended.alerts import DIVERGED, AlertReceiver, Notification
@@ -56,6 +56,10 @@ class Incident:
     """The seconds before the fault whose writes may be missing, according to a takeover's event."""
     tails: set[str] = field(default_factory=set)
     """The devices whose event has stated that they set writes aside."""
+
+
+def _is_fork(problem: Problem) -> bool:
+    return problem.kind is Kind.VOLUME_DIVERGED
 
 
 class Checker:
@@ -110,11 +114,14 @@ class Checker:
 
     def find_unsettled(self) -> dict[str, str]:
         """Return what a healed site still lacks, by code."""
-        lacking = dict(self._find_unsettled_devices())
-        if not lacking:
-            errors = [each.summary for each in self._errors() if each.kind.alert != DIVERGED]
-            return {"status": "; ".join(errors)} if errors else {}
-        return lacking
+        if lacking := dict(self._find_unsettled_devices()):
+            return lacking
+        problems = self.alerts.current_problems()
+        errors = [e.summary for e in problems if e.severity == "error" and not _is_fork(e)]
+        new = self._site.diverged_volumes().keys() - self._diverged
+        unreported = new - {each.subject.name for each in problems}
+        errors += [f"{each} is not reported" for each in sorted(unreported)]
+        return {"status": "; ".join(errors)} if errors else {}
 
     def _find_unsettled_devices(self) -> Iterator[tuple[str, str]]:
         site = self._site
@@ -132,6 +139,8 @@ class Checker:
             yield "outage", "clients are not served"
         if not site.devices_with_current_copy():
             yield "no-copy", "no other device has a current copy"
+        if len(originals := site.devices_with_original()) > 1:
+            yield "owners", f"{originals} each have an original"
         devices = {each.spec.id for each in site.nodes.values()}
         for name, node in site.nodes.items():
             voters = node.daemon and node.daemon.agent.ledger.voters.get(SITE)
@@ -165,7 +174,7 @@ class Checker:
         volumes = site.diverged_volumes()
         new = volumes.keys() - self._diverged
         self._diverged |= new
-        forks = new & {each.subject.name for each in self._errors()}
+        forks = new & {e.subject.name for e in self.alerts.current_problems() if _is_fork(e)}
         if forks and not self._may_fork():
             site.report("needless-fork", f"{min(forks)} after {self.incident.event}")
         self.forks |= forks
@@ -202,9 +211,6 @@ class Checker:
         has_link = event.kind == "split" or shop.is_directly_cabled
         is_long = event.seconds + shop.replicate.every > shop.replicate.max_lag
         return (has_link or is_long) and self._site.has_run_twice(self.incident.began_at)
-
-    def _errors(self) -> list[Problem]:
-        return [each for each in self.alerts.current_problems() if each.severity == "error"]
 
     def _on_event(self, name: str, event: Event) -> None:
         if event.kind != "replication":

@@ -59,6 +59,9 @@ class Site:
     def live_rows(self) -> set[int]:
         return set(self.find_device("db").storage.volumes[DEPLOYMENT, VOLUME].files.rows)
 
+    def devices_with_original(self) -> list[str]:
+        return [k for k, v in self.nodes.items() if (DEPLOYMENT, VOLUME) in v.storage.volumes]
+
     def devices_with_current_copy(self) -> set[str]:
         """Return the devices with all but the last sync interval of the live data."""
         live = self.live_rows()
