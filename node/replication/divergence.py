@@ -156,6 +156,16 @@ def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
     return _set_aside(_demoting(inputs, record, REPLACED).with_divergence(is_replaced=True))
 
 
+def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> RecordChange:
+    """Undo the promotion of a copy on which nothing has run."""
+    history = History(
+        is_linked=True, newer_on=winner.device, newer_generation=winner.notice.generation
+    )
+    new = UnitRecord(unit=record.unit, role="demoting", snapshot=copy, history=history)
+    text = "nothing has run on the promoted data, so it becomes a copy again"
+    return RecordChange(new, text, cause="unchanged")
+
+
 def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> RecordChange | None:
     """Give up an original; return None while the winner's takeovers may still arrive."""
     history = record.history

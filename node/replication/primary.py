@@ -17,7 +17,7 @@ from node.lease.copy_notes import CopyList
 from node.replication import divergence, outdated, sides, startup
 from node.replication.copy_lists import CopyListWriter
 from node.replication.divergence import ForkDetector
-from node.replication.inputs import RecordChange, UnitDecision, UnitInput
+from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
@@ -65,6 +65,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     has_failed: bool = False
     has_begun: bool = False
     """Whether the disk has been checked, and a new epoch has been saved."""
+    unused_copy: Snapshot | None = None
+    """The copy from which this original was promoted, until a replica has started on it."""
     is_boot_pending: bool = False
     """Whether a boot has to be marked, even if the replicas start first."""
     start_condition: UnitDecision | None = None
@@ -101,6 +103,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
         self._sides.observe(inputs, self.schedule.newest_sync_at(self.schedule.states))
+        if inputs.local.is_running or inputs.local.problem or inputs.local.has_running_job:
+            self.unused_copy = None
         self.has_begun |= record.lineage.epoch == self._epoch
         new = record
         if not self.has_begun and (inputs.settings or record.history.marker):
@@ -239,7 +243,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             if rival.notice.is_chosen and rival.device in inputs.receivers:
                 return divergence.demote_replaced(inputs, record)
             if not is_running:
-                return divergence.demote_loser(inputs, record, rival)
+                return self._give_up(inputs, record, rival)
             if inputs.local.is_healthy and self.side(inputs) > rival.side > Side.NOT_SERVING:
                 return self._declare_newest(inputs, record)  # before a restart can undo the win
         has_newer = inputs.settings and outdated.newer_peers(inputs, record)
@@ -251,6 +255,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (is_outranked or has_newer):
             return self._declare_newest(inputs, record)
         return None
+
+    def _give_up(
+        self, inputs: UnitInput, record: UnitRecord, winner: PeerData
+    ) -> RecordChange | None:
+        if self.unused_copy and inputs.settings and inputs.local.is_stopped:
+            return divergence.demote_unused(record, self.unused_copy, winner)
+        return divergence.demote_loser(inputs, record, winner)
 
     def _declare_newest(self, inputs: UnitInput, record: UnitRecord) -> RecordChange:
         self.schedule.expedite(inputs.now)

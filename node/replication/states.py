@@ -4,6 +4,7 @@ from typing import assert_never
 
 from msgspec import Struct
 
+from node.replication.models import Snapshot
 from node.replication.orders import CompareOrder, GatherOrder, Order, OrderResult, RoleOrder
 from node.replication.primary import PrimaryRules
 from node.replication.records import Role, UnitRecord
@@ -25,6 +26,8 @@ class Transition(Struct, tag="transition"):
     """The data changes its role on disk."""
 
     role: Role
+    promoted_copy: Snapshot | None = None
+    """The copy that becomes the original, unless an operator chose it."""
     is_done: bool = False
     is_gathered: bool = False
     """Whether the volumes of a `Replacement` have been staged."""
@@ -52,13 +55,19 @@ def state_for(record: UnitRecord | None, state: UnitState, now: float) -> UnitSt
         case "primary":
             if isinstance(state, PrimaryRules):
                 return state
-            return PrimaryRules(schedule=StandbySchedule(now, record.standbys), since=now)
+            return PrimaryRules(
+                schedule=StandbySchedule(now, record.standbys),
+                since=now,
+                unused_copy=state.promoted_copy if isinstance(state, Transition) else None,
+            )
         case "released":
             return state if isinstance(state, Released) else Released(now)
         case "copy":
             return state if isinstance(state, StandbyRules) else StandbyRules()
         case "promoting" | "demoting" | "diverging":
             is_same = isinstance(state, Transition) and state.role == record.role
-            return state if is_same else Transition(record.role)
+            is_takeover = record.role == "promoting" and not record.history.is_chosen
+            copy = record.snapshot if is_takeover and isinstance(state, StandbyRules) else None
+            return state if is_same else Transition(record.role, copy)
         case _:
             assert_never(record.role)

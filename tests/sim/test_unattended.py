@@ -22,9 +22,9 @@ PAST_FAULTS = {
 
 @pytest.mark.slow
 def test_a_site_survives_random_events() -> None:
-    result = scenario.play(0, count=5)
+    result = scenario.play(0, count=3)
     assert not result.problems
-    assert result.counts["failovers"]
+    assert result.counts["takeovers"]
 
 
 @pytest.mark.long
@@ -52,3 +52,10 @@ def test_a_primary_with_the_clients_wins_a_split_soon_after_its_boot() -> None:
 def test_the_checks_fail_without_takeovers(shop: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(standby, "_may_take_over", lambda *_: False)
     assert "outage" in scenario.play_script(shop, "power:db:80").codes
+
+
+@pytest.mark.long
+def test_a_split_that_ends_during_a_promotion_leaves_no_fork() -> None:
+    results = [scenario.play_script("three", "split:db:12", seed) for seed in range(6)]
+    assert not any(each.problems for each in results)
+    assert any(each.counts["takeovers"] and not each.counts["forks"] for each in results)

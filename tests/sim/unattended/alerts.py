@@ -32,11 +32,11 @@ class AlertReceiver:
         self._evaluator = loop.AlertEvaluator(
             writer=site.simulation.hub.writer, enqueue=self._receive, enqueue_updates=self._receive
         )
-        self._due_at = 0.0
+        self.evaluated_at = 0.0
 
     def evaluate_if_due(self) -> None:
-        if self._site.now >= self._due_at:
-            self._due_at = self._site.now + loop.EVALUATION_INTERVAL
+        if self._site.now >= self.evaluated_at + loop.EVALUATION_INTERVAL:
+            self.evaluated_at = self._site.now
             self._loop.spawn(self._evaluate)
 
     def current_problems(self) -> tuple[health.Problem, ...]:

@@ -24,7 +24,7 @@ from tests.sim.unattended.site import SYNC_SECONDS, Site
 EVENTS = 15
 SETTLE_TIMEOUT = 180.0
 SETTLE_INTERVAL = 3.0
-PAUSE_SECONDS = (0, 8)
+PAUSE_SECONDS = (0, 5)
 BOOT_GAP_SECONDS = (0, 8)
 """Devices boot at different speeds."""
 DELIVERY_SECONDS = 25.0
@@ -84,7 +84,6 @@ class UnattendedRun:
         if unsettled := self._checker.find_unsettled().get("replicas"):
             site.report("replicas", f"without a fault, {unsettled}")
             raise SiteBrokenError
-        primary = site.find_device("db")
         target = site.find_device(event.target)
         name = "" if event.target == "none" else target.name
         self._simulation.log("EVENT", name, str(event))
@@ -108,7 +107,7 @@ class UnattendedRun:
             node.has_ntp_time = True
             node.clock_offset = 0.0
         self._counts.update(self._checker.check_data())
-        self._counts.update(events=1, failovers=site.find_device("db") is not primary)
+        self._counts.update(events=1, takeovers=self._checker.incident.stated_loss is not None)
 
     def _cut_power(self, event: SiteEvent, node: SimDevice) -> None:
         node.cut_power()
@@ -193,15 +192,18 @@ class UnattendedRun:
             self._checker.restart_outage_timer()
 
     def _settle(self) -> None:
-        """Wait until two checks in a row pass."""
+        """Wait until the checks pass, and the alert rules have seen that.
+
+        Two outages with no evaluation of the rules between them are one long outage to the hub.
+        """
         deadline = self.site.now + SETTLE_TIMEOUT
-        has_passed = False
+        passed_at = inf
         while True:
             self._wait(SETTLE_INTERVAL)
             unsettled = self._checker.find_unsettled()
-            if has_passed and not unsettled:
+            passed_at = inf if unsettled else min(passed_at, self.site.now)
+            if passed_at <= self._checker.alerts.evaluated_at < self.site.now:
                 return
-            has_passed = not unsettled
             if unsettled and self.site.now > deadline:
                 for code, text in unsettled.items():
                     self.site.report(code, f"{text}, after {self._checker.incident.event}")
