@@ -62,8 +62,11 @@ class ForkDetector(Struct):
         if self._unsynced_for > settings.lag_limit:
             return record.with_divergence(is_fork=True)
         is_undisputed = inputs.primary is None and inputs.reachable <= inputs.in_contact
-        if synced_at > self._exposed_at and is_undisputed:
+        if not is_undisputed:
+            return record
+        if synced_at > self._exposed_at:
             return record.with_divergence(is_fork=False)
+        schedule.expedite(self._exposed_at)  # until then, the next failure would leave a fork
         return record
 
     def _is_exposed(self, inputs: UnitInput, failover_after: float) -> bool:

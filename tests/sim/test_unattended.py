@@ -59,3 +59,10 @@ def test_a_split_that_ends_during_a_promotion_leaves_no_fork() -> None:
     results = [scenario.play_script("three", "split:db:12", seed) for seed in range(6)]
     assert not any(each.problems for each in results)
     assert any(each.counts["takeovers"] and not each.counts["forks"] for each in results)
+
+
+@pytest.mark.long
+def test_the_winner_of_a_split_leaves_only_a_tail_in_its_next_failure() -> None:
+    result = scenario.play_script("three", ",".join(["cable:db:15,power:db:28"] * 2))
+    assert not result.problems
+    assert result.counts["takeovers"] == 4
