@@ -28,6 +28,8 @@ PROMOTION_TIMEOUT = 240.0
 """Seconds in which a copy that may not start by itself must have called a person."""
 START_TIMEOUT = 15.0
 """Seconds from the promotion of a copy to the start of the database."""
+REJOIN_SECONDS = 3.0
+"""After a split in which both sides ran, the loser may add to its fork until it is told to stop."""
 HUB_DELAY = 15.0
 """Seconds that the hub may take to learn that a fault has ended."""
 DIVERGED_NOTIFICATION_TIMEOUT = 240.0
@@ -198,7 +200,10 @@ class Checker:
         options = incident.event.options
         is_tie = "tie" in options or (shop.is_directly_cabled and self._may_fork())
         is_minority = "clients" in options and shop.devices > 2
-        if is_kept and (is_tie or (is_minority and write.run.node == incident.target)):
+        is_minority &= write.run.node == incident.target
+        since_end = write.at - (incident.began_at + incident.event.seconds)
+        is_rejoining = 0 < since_end <= REJOIN_SECONDS and self._may_fork()
+        if is_kept and (is_tie or is_minority or is_rejoining):
             return True
         if incident.stated_loss is None:
             return False
