@@ -135,12 +135,15 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
         if names := _replicated_deployments(rows, row):
             losses.append(f"a device for the replicated data of {join_truncated(names)}")
         if losses:
+            summary = f"{row.name} is down, so site {row.site} has lost {' and '.join(losses)}"
+            if any(each.role == "primary" and each.copies for each in row.data or ()):
+                summary += "; any writes since its last sync are only on its disk"
             yield Problem(
                 Kind.REDUNDANCY_LOST,
                 device_subject(row),
                 # A site without power or uplink needs no replacement.
                 "notice" if rows.connected_devices(row.site) else "uncertain",
-                f"{row.name} is down, so site {row.site} has lost {' and '.join(losses)}",
+                summary,
                 REPLACE_ADVICE.format(name=row.name),
                 can_start_alert=row.name not in rows.upgrading or row.name in stuck,
             )

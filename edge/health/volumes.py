@@ -100,12 +100,16 @@ def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
         name = f"{tail.deployment}/{tail.volume}@{device.name}"
         origin = data_moves.original_volume_name(tail.volume, deployment.workloads)
         summary = f"a failover of {tail.deployment} lost {_describe_loss(tail, rows.now)}"
+        names = {e: f"{tail.deployment}/{e}@{device.name}" for e in (tail.volume, *tail.others)}
+        listed = ", ".join(names.values())
+        if tail.unnamed:
+            listed += f" and {tail.unnamed} more (see `edgectl volumes`)"
         if tail.is_removed:
-            summary += f"; they were in volume {name}, which was removed for lack of space"
+            summary += f"; they were in {listed}, which the device removed for lack of space"
             advice = f"to keep such writes for longer, free disk space on {device.name}"
         else:
-            summary += f"; they are in volume {name} until its device needs the space"
-            advice = f"edgectl volumes backup {name} {tail.volume}.tar"
+            summary += f"; they are in {listed} until the device needs the space"
+            advice = " && ".join(f"edgectl volumes backup {v} {k}.tar" for k, v in names.items())
         is_over = not _lacks_current_copy(rows, device.site, tail.deployment, origin)
         severity: Severity = "uncertain" if is_over else "notice"
         subject = deployment_subject(name, device.site)

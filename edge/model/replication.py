@@ -17,6 +17,7 @@ TAILS_FEATURE = "volume-tails"
 MIN_SYNC_INTERVAL = 10.0
 MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2
+NAMED_TAIL_VOLUMES_MAX = 3
 REPORTED_TAILS_MAX = 16
 
 MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
@@ -49,6 +50,9 @@ class TailStatus(Value, frozen=True):
     deployment: Name
     volume: Name
     """The first of its diverged volumes."""
+    others: Annotated[tuple[Name, ...], Meta(max_length=NAMED_TAIL_VOLUMES_MAX)] = ()
+    unnamed: Counter = 0
+    """How many volumes it has besides those."""
     lag: Counter = 0
     """The most seconds of writes that were lost, until the successor lost contact."""
     since: Counter = 0

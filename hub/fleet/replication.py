@@ -75,6 +75,8 @@ def with_recovery_advice(
             row = advised
         elif deployment and nearby:
             recovery = replicated_data.recovery_advice(deployment, row.slot, nearby)
+            if recovery and recovery.has_copy and _fails_over(deployment, row):
+                recovery = replace(recovery, remedy=f"if no failover follows, {recovery.remedy}")
             row = _with_recovery(row, recovery, nearby) if recovery else row
         rows[at] = row
     return rows
@@ -93,6 +95,12 @@ def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
         values = {key: rename(text)[:CONDITION_VALUE_MAX] for key, text in condition.values.items()}
         renamed.append(replace(condition, values=values))
     return replace(row, reason=rename(row.reason), conditions=tuple(renamed))
+
+
+def _fails_over(deployment: Deployment, row: ReplicaRow) -> bool:
+    """Return whether a row is that of a lost replica, which a standby may still take over."""
+    workload = deployment.workloads_by_name.get(row.workload)
+    return row.state == "unknown" and workload is not None and workload.failover != "none"
 
 
 def _with_recovery(row: ReplicaRow, recovery: Recovery, reports: Sequence[Holder]) -> ReplicaRow:

@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import disk_space
-from edge.model.replication import REPORTED_TAILS_MAX, TailStatus
+from edge.model.replication import NAMED_TAIL_VOLUMES_MAX, REPORTED_TAILS_MAX, TailStatus
 from edge.units import MIB
 from node.containers.stored_volumes import StoredVolume
 from node.disk.rules import Space
@@ -39,7 +39,9 @@ class TailLog(Struct, frozen=True):
         return self.entries[-1].number if self.entries else 0
 
     def with_tails(self, stored: Iterable[StoredTail]) -> "TailLog":
-        by_id = {each.status.id: each for each in (*stored, *self.entries)}
+        # A listing may have only some of a tail's volumes, while they are created or removed.
+        by_size = sorted((*stored, *self.entries), key=lambda each: len(each.volumes))
+        by_id = {each.status.id: each for each in by_size}
         return replace(self, entries=tuple(_oldest_first(by_id.values())[-REPORTED_TAILS_MAX:]))
 
     def with_removal(self, tail_id: str) -> "TailLog":
@@ -78,7 +80,13 @@ def find_tails(stored: Iterable[StoredVolume]) -> list[StoredTail]:
             )
             known = tails.get(tail.id, StoredTail(tail.number, status, ()))
             tails[tail.id] = replace(known, volumes=(*known.volumes, volume.volume))
-    return _oldest_first(tails.values())
+    return _oldest_first(map(_with_volume_names, tails.values()))
+
+
+def _with_volume_names(tail: StoredTail) -> StoredTail:
+    others = tail.volumes[1:][:NAMED_TAIL_VOLUMES_MAX]
+    status = replace(tail.status, others=others, unnamed=len(tail.volumes) - 1 - len(others))
+    return replace(tail, status=status)
 
 
 def _oldest_first(tails: Iterable[StoredTail]) -> list[StoredTail]:

@@ -253,3 +253,12 @@ def test_only_data_that_nobody_chose_to_give_up_is_critical(divergence, is_advis
     fleet.reported["n2"] = {"volumes": (replace(DIVERGED, divergence=divergence),)}
     fleet.settle()
     assert [each.is_advisory for each in fleet.problems("data-left-behind")] == [is_advisory]
+
+
+def test_advice_exports_each_volume_of_a_tail():
+    fleet = ReplicatingFleet(primary())
+    tail = TailStatus(id="a", deployment="notes", volume="a-diverged-1", others=("b-diverged-1",))
+    fleet.reported["n2"] = {"tails": (tail,)}
+    fleet.settle()
+    (problem,) = fleet.problems("data-left-behind")
+    assert all(f"notes/{each}-diverged-1@n2" in problem.advice for each in "ab")

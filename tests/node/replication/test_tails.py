@@ -26,6 +26,13 @@ def test_tails_are_ordered_by_neither_name_nor_clock_and_keep_their_volumes_toge
     assert volumes == [("a-diverged-2", "b-diverged-1"), ("a-diverged-1",)]
 
 
+def test_report_counts_all_volumes_of_a_tail_although_the_first_listing_had_one():
+    stored = [tail(1, f"{each}-diverged-1") for each in "abcdef"]
+    log = TailLog().with_tails(tails.find_tails(stored[:1])).with_tails(tails.find_tails(stored))
+    (status,) = log.statuses(stored)
+    assert (status.others[0], len(status.others), status.unnamed) == ("b-diverged-1", 3, 2)
+
+
 def test_tails_hide_no_fork_and_no_live_volume_in_a_report():
     stored = [*map(tail, range(1, 900)), FORK, StoredVolume("till", "logs")]
     reported = [each.volume for each in volume_statuses(stored, (), {}, ())]
