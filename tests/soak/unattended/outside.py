@@ -66,6 +66,8 @@ class Observer:
         labels = alert["labels"]
         is_critical = labels["severity"] == "critical"
         summary = alert["annotations"]["summary"]
+        if summary.endswith("(resolving)") and any(e[0] == labels["id"] for e in self._notified):
+            return
         for subject in alert["annotations"].get("subjects", "").split(", "):
             if (key := (labels["id"], subject, is_critical)) not in self._notified:
                 self._notified.add(key)
