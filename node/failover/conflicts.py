@@ -96,6 +96,8 @@ Such races happen when gossip is lost, or when the hub reassigns a revoked devic
 """
 REASSIGNMENT_WAIT = 5.0
 """Seconds that an owner waits for the hub before it contests a claim with a newer revision."""
+CLAIMS_WAIT = 5.0
+"""Seconds after a split in which a neighbour's claims arrive, in any order."""
 LOSING_DATA_WAIT = 60.0
 """The most seconds after a split that other conflicts wait for the losing original to stop."""
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
@@ -241,13 +243,24 @@ class ConflictResolver(Struct, kw_only=True):
         stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
         if other is None:
-            must_wait = not movable.is_replicated and self._runs_losing_data()
-            return [] if must_wait else self._keep(slot, rivals)
+            may_lose_data = self._awaits_data_claims(rivals) or self._runs_losing_data()
+            return [] if may_lose_data and not movable.is_replicated else self._keep(slot, rivals)
         if self._is_unproved(slot, other):
             return self._outbid(slot, rivals)
         had_clients = other.side > self.snapshot.sides.get(slot, Side.UNKNOWN) > Side.UNKNOWN
         why = "it was better connected during the split" if had_clients else movable.workload.rejoin
         return self._yield(slot, other, why)
+
+    def _awaits_data_claims(self, rivals: list[OwnershipClaim]) -> bool:
+        """Return whether a rival's claim to replicated data in use here may still be on its way."""
+        peers = (self.snapshot.view.peers[each.device] for each in rivals)
+        return any(self.now - peer.since < CLAIMS_WAIT for peer in peers) and any(
+            replica.is_replicated
+            and not replica.is_strict
+            and self.snapshot.local_state(slot).is_running
+            and self.snapshot.sides.get(slot, Side.UNKNOWN) < Side.GATEWAY
+            for slot, replica in self.snapshot.movable.items()
+        )
 
     def _runs_losing_data(self) -> bool:
         """Return whether a replica still runs here on replicated data that has lost a split.

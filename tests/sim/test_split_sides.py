@@ -4,9 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from edge.sim import network
+from edge.sim.device import runtime
 from edge.sim.scenario.faults import SimFault, parse_link_cut
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from node.failover import claims
 from tests.sim.addresses import ADDRESS, Site
 from tests.sim.data_helpers import (
     NODES,
@@ -136,8 +138,8 @@ def test_devices_agree_on_the_lease_holder_and_its_term_after_a_split(seed):
     assert len(owners(simulation)) == 1
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_callers_return_only_after_the_losing_original_has_stopped(seed):
+@pytest.mark.parametrize(("seed", "claim_at"), [(1, 93.0), (2, 93.0), (3, 0.0), (4, 0.0)])
+def test_callers_return_only_after_the_losing_original_has_stopped(seed, claim_at, monkeypatch):
     """They are still connected to it, so it would acknowledge writes that are then set aside."""
     (db,) = database("available").workloads
     web = replace(db, name="web", volumes=(), replicate=None, replicas=2)
@@ -148,6 +150,13 @@ def test_callers_return_only_after_the_losing_original_has_stopped(seed):
     simulation = Simulation(scenario).run(89.0)
     loser = simulation.nodes["n1"].daemon
     winner = simulation.nodes["n2"].daemon.site.failover
+
+    def decode_with_delay(*entry, decode=claims.decode):
+        claim = decode(*entry)
+        return None if claim and claim.slot == SLOT and simulation.kernel.now < claim_at else claim
+
+    monkeypatch.setattr(claims, "decode", decode_with_delay)
+    monkeypatch.setattr(runtime, "SLOW_STOP_CHANCE", 1.0)
 
     def is_routed_to_loser():
         return any(winner.ownership.owner_device_id(f"web/web.{n}") != winner.me for n in (1, 2))
