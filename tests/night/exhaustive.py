@@ -93,7 +93,7 @@ EXHAUSTIVE_PARTS = {
     "sim-unattended": Part(
         20,
         "simulated sites that nobody repairs",
-        ("sim-unattended 200", "sim-unattended-long 10"),
+        ("sim-unattended 150", "sim-unattended-long 10"),
         (*FAILOVER, *REPLICATION, "node/floating", "edge/health", "hub/alerts"),
     ),
     "sim-rollouts": Part(

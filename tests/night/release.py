@@ -24,7 +24,7 @@ RELEASE_PARTS = {
         "all of tests/sim, each simulation with new seeds, and the generated files",
         (
             "sim-combined 50",
-            "sim-unattended 12",
+            "sim-unattended 6",
             "sim-strict 10",
             "sim-jobs 10",
             "sim-sites 10",

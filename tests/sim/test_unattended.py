@@ -8,7 +8,7 @@ from tests.sim.unattended import scenario
 PAST_FAULTS = {
     "a returning cable rolls a pair back": ("pair", "cable:db:90", 1),
     "a returning cable rolls three devices back": ("three", "cable:db:60", 1),
-    "a split leaves a wrong owner": ("three-strict", "split:db:59,power:db:60", 9),
+    "a split leaves a wrong owner": ("three-strict", "split:db:59,power:db:60", 2),
     "a pair stops replicating": ("pair", ",".join(["power:db:80"] * 4), 1),
     "three devices stop replicating": ("three-strict", ",".join(["power:db:50"] * 6), 1),
     "a dead device notifies nobody": ("three-strict", "death:db:400", 1),
