@@ -79,7 +79,7 @@ def open_shop(lab: Lab, name: str, port: int, settings: str) -> LoadedDatabase:
 
 
 def printed_promotion(output: str) -> list[str]:
-    commands = re.findall(r"edgectl (volumes promote .*)", output)
+    commands = re.findall(r"^ +edgectl (volumes promote .*)", output, re.MULTILINE)
     assert len(commands) == 1, output
     return commands[0].split()
 

@@ -212,6 +212,7 @@ def _describe_change(
     """Return which version becomes current, and whether the one that is set aside is newer."""
     current = (unit.current or unit.node).name
     chosen_at = versions.version_time(listing, row.id, unit.volumes)
+    members = {each.version_of for each in listing.versions if each.id == row.id} & unit.volumes
     if all(each.node != current for each in listing.volumes):
         listing = volumes.list_volumes(fleet, [current], has_sizes=True)
     local = (e for e in listing.volumes if (e.deployment, e.node) == (row.deployment, current))
@@ -221,7 +222,6 @@ def _describe_change(
     loss += versions.compare_with_current(row, chosen_at, current_at)
     if present == row.id:
         loss = "data on other devices is set aside, not merged; it may be newer"
-    members = {each.version_of for each in listing.versions if each.id == row.id} & unit.volumes
     names = join_truncated(f"{row.deployment}/{e}" for e in sorted({row.version_of, *members}))
     if isinstance(row, VolumeRow) and row.is_partial:
         names += "; the workload's other volumes stay as they are"

@@ -141,10 +141,10 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
     if last.revision != first.revision and not last.dropped:
         later = versions.describe_version(last, now)
         content = f"has later writes, but also what revision {first.revision} changed"
-        yield f"{later} {content}; to use it instead, pass `--from {last.id}`"
+        yield f"{later} {content}; to use it instead, run `{versions.promote_command(last)}`"
     if older := points.earlier:
         version = versions.describe_version(older, now)
-        yield f"if the damage is older, `--from {older.id}` goes back further, to {version}"
+        yield f"if the damage is older, go back to {version}: `{versions.promote_command(older)}`"
 
 
 def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:

@@ -3,8 +3,10 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from edge.ctl.fleet.fleet import Fleet
+from edge.model import Volume
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
@@ -122,3 +124,13 @@ def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypa
     monkeypatch.setattr(Fleet, "is_key_unlocked", False)
     assert site.run("rollout watch shop") == 6
     assert ("`edgectl volumes`" in site.err, "shop/data@n2" in site.err) == (True, False)
+
+
+def test_promotion_on_a_named_standby_lists_every_volume_that_it_replaces(site):
+    volumes = (*db().volumes, Volume(source="logs", target="/logs"))
+    workload = replace(db(replicate=Replicate()), volumes=volumes)
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=(workload,)))
+    report_primary(site)
+    site.points["n2"].append({**POINT, "volume": "logs"})
+    assert site.run(f"volumes promote shop/data@n2 --from {first_id(site)}") != 0
+    assert "shop/logs" in site.err

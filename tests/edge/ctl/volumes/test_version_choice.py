@@ -113,3 +113,10 @@ def test_each_site_and_each_unit_gets_its_own_command():
 def test_no_command_leads_to_migrated_data_or_undoes_an_earlier_update():
     assert not advised_points(3, n1=[point(2, dropped="disk full"), point(3)])
     assert not advised_points(3, n1=[point(2)])
+
+
+def test_each_offered_point_has_a_command_with_its_own_device():
+    listing = listing_of(n1=[point(2, "data")], n2=[point(3, "data")])
+    (unit,) = failed_update.find_update_points(listing, builders.deployment("shop"), SITES)
+    text = "\n".join(failed_update.describe_points(unit, 3, NOW))
+    assert all(versions.promote_command(each) in text for each in listing.restore_points)
