@@ -16,7 +16,7 @@ Each step takes the problems at ``now``, reads no clock and returns the next sta
 list survives a hub restart; the timers start again.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field, structs
 
@@ -37,6 +37,9 @@ after 1.5 times that device's keepalive interval.
 """
 NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
+RECURRENCE_DELAY = 20.0
+"""Seconds that an outage which had ended must last again to notify; a restart takes less."""
+OUTAGE_KINDS = frozenset({"workload-down", "device-gone"})
 UPDATE_INTERVAL = 120.0
 """The least time in seconds from one notification of an alert to its next update."""
 REPEATED_UPDATE_INTERVAL = 3600.0
@@ -104,6 +107,8 @@ class AlertState(Struct, frozen=True, kw_only=True):
     absent_since: Mapping[ProblemKey, float] = field(default_factory=dict)
     """When each problem of an open alert stopped being detected."""
     grace_since: Mapping[ProblemKey, float] = field(default_factory=dict)
+    recurred_at: Mapping[ProblemKey, float] = field(default_factory=dict)
+    """When each outage of an open alert came back, if that is within `RECURRENCE_DELAY`."""
 
 
 def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: float) -> AlertState:
@@ -132,7 +137,8 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
     }
     unexpected = sorted(pending.keys() - recovering)
     due = [current[key] for key in unexpected if now - pending[key] >= current[key].delay]
-    alerts = [_update(each, current, resolved, now) for each in state.alerts.open]
+    recurred_at = _recent_recurrences(state, current, now)
+    alerts = [_update(each, current, resolved, recurred_at, now) for each in state.alerts.open]
     alerts = _start_or_extend(alerts, due, now)
     ended = [each for each in alerts if each.ended_at and each.is_told]
     updated = AlertList(
@@ -146,7 +152,19 @@ def update_alerts(state: AlertState, problems: Sequence[DetectedProblem], now: f
         pending_since={key: since for key, since in pending.items() if key not in joined},
         absent_since={key: since for key, since in absent.items() if key not in resolved},
         grace_since=grace_since,
+        recurred_at=recurred_at,
     )
+
+
+def _recent_recurrences(
+    state: AlertState, current: Container[ProblemKey], now: float
+) -> dict[ProblemKey, float]:
+    times = {**state.recurred_at, **dict.fromkeys(state.absent_since, now)}
+    return {
+        key: at
+        for key, at in times.items()
+        if key[0] in OUTAGE_KINDS and key in current and abs(now - at) < RECURRENCE_DELAY
+    }
 
 
 def _unnotified_keys(alerts: AlertList) -> set[ProblemKey]:
@@ -195,6 +213,7 @@ def _update(
     alert: Alert,
     current: Mapping[ProblemKey, DetectedProblem],
     resolved: set[ProblemKey],
+    recurred: Container[ProblemKey],
     now: float,
 ) -> Alert:
     """Update an open alert: notify when due, and end it once all its problems have resolved."""
@@ -210,7 +229,8 @@ def _update(
     )
     if alert.announced_as_over:
         updated = _queue_resumed_excursions(updated, active, now)
-    if _is_notification_due(updated, {each.subject for each in active}, now):
+    lasting = {each.subject for each in active if (each.kind, each.subject) not in recurred}
+    if _is_notification_due(updated, lasting, now):
         updated = _mark_notified(updated, active, now)
     if active and not any(each.text for each in active):  # their rules cannot run yet
         return structs.replace(updated, is_resolving=alert.is_resolving)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import get_args
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
@@ -207,3 +208,12 @@ def test_series_that_flap_in_turn_do_not_flood() -> None:
         return [excursion("a", is_over=now % 120 < 60), excursion("b", is_over=now % 120 >= 60)]
 
     assert len(update_times(problems_at, 7200)) == 3
+
+
+@pytest.mark.parametrize(("ticks", "notifies"), [("xxxxx..x...", False), ("xxxxx..xxx", True)])
+def test_an_outage_that_ended_unannounced_notifies_only_if_it_lasts_again(ticks, notifies):
+    outage = DetectedProblem(kind="workload-down", subject="shop/till", text="down", delay=30)
+    state = lifecycle.AlertState()
+    for number, tick in enumerate(ticks):
+        state = lifecycle.update_alerts(state, [outage] if tick == "x" else [], 1000 + 10 * number)
+    assert [each.is_told for each in state.alerts.open] == [notifies]
