@@ -21,11 +21,14 @@ def test_standby_keeps_its_term_while_failover_is_off(world, together) -> None:
     set_failover("strict")
     owners = {each.node for each in world.container_runs}
     standby = world.nodes[min(world.nodes.keys() - owners)]
-    standby.daemon.site.failover.ownership.raise_term("shop/web.1", 7)
+    (holder,) = {each.node for each in world.container_runs if each.slot == "shop/web.1"}
+    world.nodes[holder].daemon.site.failover.ownership.raise_term("shop/web.1", 7)
+    world.run_for(10)  # only a term that has won the lease is kept
     set_failover("none")
     standby.cut_power()
     standby.boot()
     world.run_for(10)
+    assert standby.daemon.site.failover.ownership.dormant["shop/web.1"] >= 7
     set_failover("strict")
     assert standby.daemon.site.failover.ownership.current_term("shop/web.1") >= 7
     assert {each.node for each in world.container_runs} == owners
