@@ -13,6 +13,9 @@ from collections import Counter
 from tests.soak.session import SoakError
 from tests.soak.unattended import events, runner
 
+EVENTS_THAT_FILL_A_DISK = 25
+"""In a shorter run, replacements may erase the tails before a disk is full."""
+
 
 def main(selection: str, seed: int, devices: int, *, small_disks: bool) -> int:
     """Return 1 if the run fails."""
@@ -40,7 +43,8 @@ def main(selection: str, seed: int, devices: int, *, small_disks: bool) -> int:
 def _check_coverage(counts: Counter[str], *, has_small_disks: bool) -> None:
     if 3 * counts["failovers"] < counts["events"]:
         raise SoakError("less than a third of the events were failovers of the database")
-    if has_small_disks and not counts["removed tails"]:
+    is_long = counts["events"] >= EVENTS_THAT_FILL_A_DISK
+    if has_small_disks and is_long and not counts["removed tails"]:
         raise SoakError("no tail had to be removed, so the run says nothing about small disks")
 
 
