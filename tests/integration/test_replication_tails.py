@@ -31,10 +31,12 @@ replicate = { every = "10s", failover_after = "10s" }
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """The workload runs on n1, with 20 MiB of data. Each disk has room for four versions."""
     with labs.lab(tmp_path_factory.mktemp("tails"), "--nodes", "2") as lab, ExitStack() as mounts:
-        for folder in (volumes_folder(lab, each) for each in NODES):
-            folder.mkdir(exist_ok=True)
+        for node in NODES:
+            folder = lab.folder / f"disk-{node}"
+            folder.mkdir()
             run("mount", "-t", "tmpfs", "-o", "size=410m", "tmpfs", folder)
             mounts.callback(run, "umount", "--lazy", folder)
+            attach_disk(lab, node)
         lab.edgectl("node", "approve", *NODES)
         lab.edgectl("node", "cordon", "n2")
         lab.edgectl("deploy", "--yes", lab.manifest("till", MANIFEST))
@@ -45,6 +47,12 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         yield lab
         for command in ("volumes", "status", "events"):
             print(lab.edgectl(command, code=None).stdout)
+
+
+def attach_disk(lab: Lab, node: str) -> None:
+    """A power cut unmounts everything in a device's folder."""
+    volumes_folder(lab, node).mkdir(exist_ok=True)
+    run("mount", "--bind", lab.folder / f"disk-{node}", volumes_folder(lab, node))
 
 
 def volume(lab: Lab, node: str, name: str) -> Path:
@@ -74,6 +82,7 @@ def sync(lab: Lab, primary: str, standby: str) -> None:
 
 def fail_over(lab: Lab, source: str, target: str, last_write: str = "") -> None:
     lab.lab("kill", source)
+    attach_disk(lab, source)
     if last_write:
         (volume(lab, source, "left") / "last").write_text(last_write)
     wait(volume(lab, target, "right").joinpath("rows").exists, "a takeover", within=TIMEOUT)
@@ -117,7 +126,8 @@ def test_tail_notifies_with_the_command_that_exports_it(lab: Lab) -> None:
     *command, name = alert["advice"].split()[1:]
     lab.edgectl(*command, str(lab.folder / name))
     with tarfile.open(lab.folder / name) as archive:
-        assert archive.extractfile("./last").read() == b"first sale"
+        (last,) = (each for each in archive if Path(each.name).name == "last")
+        assert archive.extractfile(last).read() == b"first sale"
     rows = lab.rows("volumes")["volumes"]
     assert {each["divergence"] for each in rows if each["state"] == "diverged"} == {"tail"}
     wait(lambda: not lab.edgectl("status", code=None).returncode, "status", within=240, every=5)
