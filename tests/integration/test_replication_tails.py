@@ -36,7 +36,9 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
             folder.mkdir()
             run("mount", "-t", "tmpfs", "-o", "size=410m", "tmpfs", folder)
             mounts.callback(run, "umount", "--lazy", folder)
-            attach_disk(lab, node)
+            # A power cut unmounts everything in a device's own folder.
+            shutil.rmtree(volumes_folder(lab, node), ignore_errors=True)
+            volumes_folder(lab, node).symlink_to(folder)
         lab.edgectl("node", "approve", *NODES)
         lab.edgectl("node", "cordon", "n2")
         lab.edgectl("deploy", "--yes", lab.manifest("till", MANIFEST))
@@ -47,12 +49,6 @@ def lab(tmp_path_factory) -> Iterator[Lab]:
         yield lab
         for command in ("volumes", "status", "events"):
             print(lab.edgectl(command, code=None).stdout)
-
-
-def attach_disk(lab: Lab, node: str) -> None:
-    """A power cut unmounts everything in a device's folder."""
-    volumes_folder(lab, node).mkdir(exist_ok=True)
-    run("mount", "--bind", lab.folder / f"disk-{node}", volumes_folder(lab, node))
 
 
 def volume(lab: Lab, node: str, name: str) -> Path:
@@ -82,7 +78,6 @@ def sync(lab: Lab, primary: str, standby: str) -> None:
 
 def fail_over(lab: Lab, source: str, target: str, last_write: str = "") -> None:
     lab.lab("kill", source)
-    attach_disk(lab, source)
     if last_write:
         (volume(lab, source, "left") / "last").write_text(last_write)
     wait(volume(lab, target, "right").joinpath("rows").exists, "a takeover", within=TIMEOUT)
@@ -123,9 +118,10 @@ def test_tail_notifies_with_the_command_that_exports_it(lab: Lab) -> None:
 
     (alert,) = wait(find_alerts, "the alert", within=TIMEOUT, every=2)
     assert alert["is_advisory"]
-    *command, name = alert["advice"].split()[1:]
-    lab.edgectl(*command, str(lab.folder / name))
-    with tarfile.open(lab.folder / name) as archive:
+    for line in alert["advice"].split("&&"):
+        *command, name = line.split()[1:]
+        lab.edgectl(*command, str(lab.folder / name))
+    with tarfile.open(lab.folder / "left-diverged-1.tar") as archive:
         (last,) = (each for each in archive if Path(each.name).name == "last")
         assert archive.extractfile(last).read() == b"first sale"
     rows = lab.rows("volumes")["volumes"]
