@@ -151,6 +151,8 @@ class UnattendedRun:
             self._checker.restart_outage_timer()
         if not incident.may_promote:
             self._await_service()
+        elif site.shop.is_strict:  # until it has the lease, the copy does not wait for a person
+            self._wait(self._checker.prediction.after_boot + PREDICTION_MARGIN)
 
     def _boot(self, event: SiteEvent, node: SimDevice) -> None:
         if "no-clock" in event.options:
