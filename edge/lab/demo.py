@@ -372,6 +372,9 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
 
 
 def _recover_sales(demo: DemoSession, node: str, missing: set[int]) -> None:
+    if not missing:  # a sync came between the last sale and the power loss
+        _narrate(f"9. Recover: nothing was lost, so {node} needs no diverged volume.")
+        return
     _narrate(f"9. Recover: {node} has kept its data as a diverged volume, with the last sales.")
 
     def find_diverged() -> str:

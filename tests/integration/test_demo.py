@@ -1,5 +1,6 @@
 """The demo that the README starts with."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -24,8 +25,10 @@ def test_demo_runs_all_steps_and_cleans_up(tmp_path):
     assert "warning" not in (done.stdout + done.stderr).lower(), done.stdout + done.stderr
     assert "cannot fail over" not in done.stdout + done.stderr
     steps = ("n3    ready", "3/3 replicas", "nowhere", "has restarted", "took over")
-    for expected in (*steps, "survived", "web server", "later", "diverged", "recovered/sales.db"):
+    for expected in (*steps, "survived", "web server", "later", "diverged"):
         assert expected in done.stdout + done.stderr
+    has_lost_sales = re.search(r"newer and missing: .*\d", done.stdout) is not None
+    assert ("recovered/sales.db" in done.stdout) == has_lost_sales
     assert f"10.{octet}.0.10 responds again" in done.stdout
     assert not list(tmp_path.iterdir())
     assert not list(Path("/run/netns").glob(f"demo{octet}-*"))
