@@ -55,6 +55,8 @@ TYPES = (
     "edge.model.folders.FolderEntry",
     "edge.model.replication.CopyStatus",
     "edge.model.replication.DataStatus",
+    "edge.model.replication.EpochStatus",
+    "edge.model.replication.TailStatus",
     "edge.rollout.strategies.StrategyName",
 )
 """Types that those modules take or return but do not export, by released path."""
