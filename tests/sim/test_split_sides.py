@@ -75,6 +75,7 @@ def test_writes_of_the_better_connected_side_stay(devices, cut):
 
 
 @pytest.mark.parametrize("rejoin", ["keep_taker", "keep_longest"])
+@pytest.mark.long
 def test_unplugged_standby_takes_over_nothing(rejoin):
     simulation = site(unplug("n2"), fault("kill", "n2@45s-50s"), rejoin=rejoin).run(120.0)
     assert {each.node for each in simulation.container_runs} == {"n1"}
@@ -82,6 +83,7 @@ def test_unplugged_standby_takes_over_nothing(rejoin):
 
 
 @pytest.mark.parametrize("cut", [split("n1"), split("n2", network.GATEWAY)])
+@pytest.mark.long
 def test_original_stays_unless_the_other_side_was_better_connected(cut):
     simulation = site(cut).run(130.0)
     assert writer(simulation) == "n1"
@@ -116,6 +118,7 @@ def test_unplugged_original_yields_to_the_copy_of_a_successor_that_has_died():
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.long
 def test_former_primary_that_boots_first_does_not_roll_the_data_back(seed):
     cuts = (fault("kill", "n1@40s-100s"), fault("kill", "n2@90s-130s"))
     simulation = site(*cuts, parse_link_cut("hub@30s", NODES), seed=seed).run(125.0)

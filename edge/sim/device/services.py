@@ -8,7 +8,7 @@ from typing import cast
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH, SimFolder
 from edge.sim.device.failover import SimFailoverLoop, SimLeaseFiles
-from edge.sim.device.lan import SimLan
+from edge.sim.device.lan import SimInterface, SimLan
 from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.replication import SimDriver
@@ -121,19 +121,13 @@ class SimServices(ServiceRegistry):
         loop.data = driver.coordinator = DataCoordinator(
             loop=loop,
             driver=driver,
-            link=LinkTracker(self._read_link, loop.store.disk),
+            link=LinkTracker(partial(_read_link, self._context.interface), loop.store.disk),
             rng=driver.rng,
             has_hub=lambda: daemon.hub.is_connected,
             report_every=daemon.settings.uplink_profile.report_every,
         )
         loop.wakeup.set()
         return driver
-
-    def _read_link(self, *_: object, **__: object) -> LinkState:
-        interface = self._context.interface
-        return LinkState(
-            has_carrier=interface.has_carrier(), reaches_gateway=interface.can_reach_gateway()
-        )
 
     def _create_floating_address(self) -> FloatingAddressService:
         def create_lan(on_change: Callable[[], None]) -> Lan:
@@ -161,3 +155,9 @@ class SimReporter(StatusReporter):
 
     def _write_status(self) -> None:
         pass
+
+
+def _read_link(interface: SimInterface, *_: object, **__: object) -> LinkState:
+    return LinkState(
+        has_carrier=interface.has_carrier(), reaches_gateway=interface.can_reach_gateway()
+    )
