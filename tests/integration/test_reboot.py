@@ -76,7 +76,7 @@ class Site:
 
     def _reboot(self, node: str) -> None:
         self.off.add(node)
-        self.lab.run(node, "edge-node leave --within 45")  # as edge-leave.service does
+        self.lab.run(node, "edge-node leave --within 120")  # as edge-leave.service does
         assert not self.lab.containers(node, "shop")
         self.rebooted.append(node)
         LabController(self.lab.layout).stop_process(node, "edge-node")

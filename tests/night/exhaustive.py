@@ -564,7 +564,7 @@ EXHAUSTIVE_PARTS = {
         ("node/systemd", "node/images", "node/bundles"),
     ),
     "stock-13-replication": Part(
-        25,
+        30,
         "a replicated database through a reboot and power cuts on two Debian 13 devices",
         stock(None, "replication"),
         (*REPLICATION, "node/systemd"),

@@ -155,6 +155,7 @@ def check_power_cut(database: Database, primary: Device, standby: Device) -> Non
     assert database.missing_rows() == missing
 
 
+@pytest.mark.timeout(3600)  # each of four boots takes minutes without KVM
 def test_a_database_survives_a_reboot_and_a_power_cut_of_each_device(
     pair: list[Device], database: Database
 ) -> None:
