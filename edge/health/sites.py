@@ -114,7 +114,7 @@ def _check_quorum(
 
 
 def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the voters and the holders of replicated data that are down.
+    """Yield the devices that are down, and that leases or replicated data depend on.
 
     The device's own problem already needs attention, so these only add the consequence.
     """
@@ -134,6 +134,8 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
             losses.append("a voter")
         if names := _replicated_deployments(rows, row):
             losses.append(f"a device for the replicated data of {join_truncated(names)}")
+        if not losses and _is_needed_for_takeover(rows, row):
+            losses.append("a device without which replicated data cannot fail over")
         if losses:
             summary = f"{row.name} is down, so site {row.site} has lost {' and '.join(losses)}"
             if any(each.role == "primary" and each.copies for each in row.data or ()):
@@ -147,6 +149,14 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
                 REPLACE_ADVICE.format(name=row.name),
                 can_start_alert=row.name not in rows.upgrading or row.name in stuck,
             )
+
+
+def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
+    """Return whether one more failure would leave replicated data with under half of its site."""
+    site = rows.devices_by_site[down.site]
+    running = [each for each in site if each.state not in DOWN_STATES and each is not down]
+    is_marginal = len(running) > 1 and 2 * (len(running) - 1) < len(site)
+    return is_marginal and any(_replicated_deployments(rows, each) for each in running)
 
 
 def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:

@@ -66,3 +66,8 @@ def test_the_winner_of_a_split_leaves_only_a_tail_in_its_next_failure() -> None:
     result = scenario.play_script("three", ",".join(["cable:db:15,power:db:28"] * 2))
     assert not result.problems
     assert result.counts["takeovers"] == 4
+
+
+@pytest.mark.long
+def test_a_dead_third_device_notifies_although_it_had_no_copy_and_no_vote() -> None:
+    assert not scenario.play_script("three", "death:spare:400", 1).problems

@@ -188,11 +188,10 @@ def test_a_lost_primary_standby_or_voter_notifies_after_five_minutes(failover, n
     ("names", "changes"),
     [
         (NODES, {"state": "offline"}),
-        (["n3"], {"state": "dead"}),
         (["n2"], {"state": "relayed"}),
         (["n2"], {"state": "dead", "features": (REBOOTING_FEATURE,)}),
     ],
-    ids=["whole site", "unused voter", "uplink", "reboot"],
+    ids=["whole site", "uplink", "reboot"],
 )
 def test_other_absences_lose_no_redundancy(names, changes):
     site = Site("available")
@@ -211,3 +210,13 @@ def test_flapping_passes_status_while_the_device_is_stable_and_notifies_once():
             (alert,) = (each.row for each in site.state.alerts.open if each.kind == "flapping")
             assert overview.summarise(healthy, [alert]).ok == is_ok
             assert not site.run(10, "flapping")
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_unused_voter_counts_only_if_a_standby_would_be_isolated_without_it(has_data):
+    site = Site("available")
+    if not has_data:
+        site.device("n1", data=())
+        site.device("n2", data=())
+    site.device("n3", "dead")
+    assert bool(site.run(500, "redundancy-lost")) == has_data
