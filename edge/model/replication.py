@@ -13,7 +13,7 @@ REPLICATION_FEATURE = "replication"
 VERSIONS_FEATURE = "volume-versions"
 """Reported by a device that identifies data by volume name, and keeps restore points."""
 TAILS_FEATURE = "volume-tails"
-"""Reported by a device that tells tails from forks, and is a standby however many it has."""
+"""Reported by a device that classifies diverged volumes, and is a standby however many it has."""
 MIN_SYNC_INTERVAL = 10.0
 MAX_SYNC_INTERVAL = 86_400.0
 MAX_COPIES = 2
