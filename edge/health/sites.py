@@ -156,7 +156,11 @@ def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
     site = rows.devices_by_site[down.site]
     running = [each for each in site if each.state not in DOWN_STATES and each is not down]
     is_marginal = len(running) > 1 and 2 * (len(running) - 1) < len(site)
-    return is_marginal and any(_replicated_deployments(rows, each) for each in running)
+    if not is_marginal:
+        return False
+    names = {name for each in running for name in _replicated_deployments(rows, each)}
+    workloads = (each for name in names for each in rows.effective[name].workloads)
+    return any(each.replicate and each.failover != "none" for each in workloads)
 
 
 def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:

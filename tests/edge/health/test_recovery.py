@@ -220,3 +220,9 @@ def test_unused_voter_counts_only_if_a_standby_would_be_isolated_without_it(has_
         site.device("n2", data=())
     site.device("n3", "dead")
     assert bool(site.run(500, "redundancy-lost")) == has_data
+
+
+def test_third_device_does_not_count_for_data_that_never_fails_over():
+    site = Site("none")
+    site.device("n3", "dead")
+    assert not site.run(500, "redundancy-lost")
