@@ -8,6 +8,7 @@ from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
+from edge.site_features import TRANSITIONS_FEATURE
 from edge.upgrades import releases
 from node.desired import deletions, inventory
 from node.desired.agent import Agent
@@ -40,6 +41,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     )
     packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()
     upgrades = (releases.FEATURE,) if upgrade else ()
+    transitions = () if agent.intake.schema_limit else (TRANSITIONS_FEATURE,)
     schema = min(schemas.newest_schema(), agent.intake.schema_limit or schemas.newest_schema())
     missing = missing_rollback_targets(device.ledger.deployments.values(), agent.revisions)
     replicas = tuple(replicas)
@@ -57,7 +59,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         replicas=replicas,
         held=inventory.stored_documents(device.ledger, device.store.missing, unlisted),
         schemas=schemas.encode_capabilities(
-            schema, __version__, (*features, *packs, *upgrades, *active_features)
+            schema, __version__, (*features, *packs, *upgrades, *transitions, *active_features)
         ),
         neighbours=tuple(neighbours),
         failures=agent.rollouts.failures(),
