@@ -6,10 +6,9 @@ ownership is on disk before a container starts or a lease grant is sent.
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
@@ -34,6 +33,7 @@ from node.failover.claims import (
     read_claim,
 )
 from node.failover.drains import DrainedReplicas
+from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
     FailoverEvent,
@@ -58,7 +58,7 @@ from node.failover.update_permits import (
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import OutgoingLeaseMessage
-from node.lease.protocol import JobRunRecord, Lease, Voter
+from node.lease.protocol import JobRunRecord, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import ReplicaOwnership
@@ -70,16 +70,12 @@ if TYPE_CHECKING:
     from node.failover.downtime_exchange import DowntimeExchange
     from node.failover.readiness import ReadinessExchange
 
-InspectContainerCallback = Callable[[str], Awaitable[tuple[str, Path]]]
-"""A callback that takes a container's name and returns its full ID and its PID file."""
 IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations of the failover loop when nothing happens."""
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
 MAX_INBOX_SIZE = 256
 """The most neighbour messages queued while disk writes fail; dropped ones are resent."""
-LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
-"""Seconds by which a lease deadline must move before the watchdog's lease file is rewritten."""
 
 
 class FailoverMesh(GossipSender, Protocol):
@@ -147,6 +143,7 @@ class FailoverLoop:
     load_data_rules: Callable[[], None] = lambda: None
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
+    _guarded: GuardedContainers = field(init=False)
     _power_cuts: PowerCutGuard = field(init=False)
     _readiness: "ReadinessExchange | None" = None
     _moving: MovingData = field(init=False)
@@ -165,8 +162,6 @@ class FailoverLoop:
     _sleep: asyncio.Timeout | None = None
     _busy_while_leaving: frozenset[str] = frozenset()
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
-    _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
-    """Replica ID → the PID file, container and deadline last given to the lease watchdog."""
 
     def __post_init__(self) -> None:
         """Restore the saved replica owners, lease votes and leases."""
@@ -199,7 +194,8 @@ class FailoverLoop:
         self._drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
         voter.restore_votes(self.store.read_lease_votes(), self.store.survey_ends_at, now)
-        self._restore_leases()
+        self._guarded = GuardedContainers(self.agent, self.leases, self.failover, self.clock)
+        self._guarded.restore_leases(self.site_config)
         if self.store.disk.exists(DOWNTIME_FILE_NAME):
             self.load_downtime()
 
@@ -266,7 +262,7 @@ class FailoverLoop:
         if held == self.outcome.leases:
             return True
         self.outcome = replace(self.outcome, leases=held)
-        return self._update_guard()
+        return self._guarded.update(self.outcome)
 
     def step(self) -> float:
         """Run one failover iteration: read, decide, save, act. Return when the next is due."""
@@ -280,7 +276,8 @@ class FailoverLoop:
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
             self.request_report()
-        self._report_guard_kills()
+        if self._guarded.emit_kills():
+            self.request_report()
         restarts.apply_announcements(self.failover.leasing, self.restart_grace, view, now)
         self._report_own_faults(view)
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
@@ -318,7 +315,7 @@ class FailoverLoop:
         self._announce(view, outcome)
         self._drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
-        if not self._update_guard():
+        if not self._guarded.update(self.outcome):
             return now + RETRY_DELAY
         return self._next_step_time(permits_at, now)
 
@@ -394,24 +391,14 @@ class FailoverLoop:
         """
         if not self.replica_requires_lease(slot):
             return
-        self._lease_of(slot)
-        self.leases.ensure_running(self.clock())
-        identity, pidfile = await inspect(container)
-        if not await wait_until(self.clock, lambda: self.leases.is_guarded(self.clock())):
-            raise RuntimeFailure(f"cannot start {slot}: the lease watchdog is not running")
-        held = self._lease_of(slot)  # it may have expired meanwhile
-        self.leases.write(slot, held.container_kill_time, pidfile, identity)
-        self._guarded[slot] = (pidfile, identity, held.container_kill_time)
-        written_at = self.clock()
-        if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(f"cannot start {slot}: the lease watchdog has not read the lease")
+        await self._guarded.add(slot, container, inspect)
         leasing = self.failover.leasing
         if note:
             self.record_job_run(slot, note)
             if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
                 problem = f"cannot start {slot}: too few quorum members recorded the job attempt"
                 raise RuntimeFailure(f"{problem}; upgrade edge-node on all quorum members")
-        self._lease_of(slot)  # again: the guard may have been slow
+        self._guarded.require_lease(slot)  # again: the guard may have been slow
 
     def record_job_run(self, slot: Slot, note: str) -> None:
         """Ask the lease quorum to record that an at-most-once job started or ended."""
@@ -424,12 +411,6 @@ class FailoverLoop:
         if movable is None:  # a newer revision has removed it, but neighbours may not know that
             return any(e.slot == slot and e.is_at_most_once for e in self.agent.replicas())
         return movable.is_strict
-
-    def _lease_of(self, slot: Slot) -> Lease:
-        held = self.failover.leasing.held_leases(self.clock()).get(slot)
-        if held is None:
-            raise RuntimeFailure(f"cannot start {slot}: its lease has expired")
-        return held
 
     def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
@@ -669,40 +650,6 @@ class FailoverLoop:
             self.request_report()
         return result.wake_at
 
-    def _report_guard_kills(self) -> None:
-        for slot in self.leases.take_kills():
-            text = "the lease guard killed the container, because its lease was not renewed in time"
-            self.agent.emit_event("fenced", slot, text)
-            self.request_report()
-
-    def _update_guard(self) -> bool:
-        """Write the leases for the process that enforces their expiry; return success."""
-        try:
-            self._write_guard_files(self.outcome)
-        except StoreError as error:
-            # The guard's earlier deadline still applies, so it kills the replica in time.
-            self.agent.emit_event("failed", "leases", str(error))
-            return False
-        return True
-
-    def _write_guard_files(self, outcome: FailoverOutcome) -> None:
-        """Update the watchdog's files for renewed leases, and delete those of ended leases."""
-        for slot, (pidfile, container, deadline) in sorted(self._guarded.items()):
-            held = outcome.leases.get(slot)
-            if held is None:
-                if self._local_replica(slot).is_running or not self.agent.observed.is_complete:
-                    # After a suspend the lease may have expired while the guard still sleeps.
-                    self.leases.has_seen(self.clock())
-                elif slot not in outcome.owned or slot not in self.failover.leasing.holders:
-                    self.leases.remove(slot)
-                    del self._guarded[slot]
-                continue
-            if held.container_kill_time >= deadline + LEASE_FILE_MIN_CHANGE_SECONDS:
-                self.leases.write(slot, held.container_kill_time, pidfile, container)
-                self._guarded[slot] = (pidfile, container, held.container_kill_time)
-        if self._guarded:
-            self.leases.ensure_running(self.clock())
-
     def _load_state(self) -> SavedFailoverState | None:
         """Return None if the file is damaged."""
         try:
@@ -731,15 +678,3 @@ class FailoverLoop:
                 self._unsent.clear()
             return False
         return True
-
-    def _restore_leases(self) -> None:
-        """Restore the leases of running containers from the lease watchdog's files."""
-        for slot, guarded in self.leases.read_all().items():
-            movable = self.site_config.find_movable_replica(slot)
-            owner = self.failover.ownership.owners.get(slot)
-            if movable is None or owner is None or owner.device != self.failover.me:
-                continue
-            until = guarded.deadline + protocol.KILL_BEFORE_EXPIRY_SECONDS
-            lease = Lease(slot=slot, term=owner.term, until=until)
-            self.failover.leasing.restore(lease, movable.workload.lease)
-            self._guarded[slot] = (guarded.pidfile, guarded.container, guarded.deadline)
