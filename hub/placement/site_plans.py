@@ -25,7 +25,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import documents, envelope, secret_values
+from edge import documents, envelope, secret_values, site_features
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
 from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
@@ -363,14 +363,14 @@ def _is_droppable(movable: _Movable) -> bool:
 def _build_plan(
     inputs: FailoverPlanInput,
     site: str,
-    members: Iterable[DeviceStatus],
+    members: list[DeviceStatus],
     movable: list[_Movable],
     network: SiteNetwork,
 ) -> Plan:
     needs = _needs(movable, site)
     last = inputs.last.get(site)
     floor = inputs.seq_floors.get(f"plan/{site}", 0)
-    return Plan(
+    plan = Plan(
         fleet=inputs.fleet,
         site=site,
         generation=inputs.generation,
@@ -380,6 +380,7 @@ def _build_plan(
         slots=tuple(sorted((each.slot for each in movable), key=lambda it: it.slot)),
         doors=network.gateways,
     )
+    return site_features.mark_plan(plan, (each.features for each in members))
 
 
 def _is_unchanged(last: Plan, new_plan: Plan) -> bool:
