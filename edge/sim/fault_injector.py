@@ -57,7 +57,7 @@ class SimFaultInjector:
     def schedule_fault(self, fault: SimFault) -> None:
         self.kernel.at(fault.at, partial(self._begin, fault))
         if fault.until is not None:
-            self.kernel.at(fault.until, partial(self._end, fault))
+            self.kernel.at(fault.until, partial(self.end_fault, fault))
 
     def unplug(self, name: str) -> None:
         self.network.unplugged[name] += 1
@@ -128,7 +128,7 @@ class SimFaultInjector:
                 name = fault.names[0]
                 self.operator.toggle_quorum_member(self._nodes[name].spec.site, name)
 
-    def _end(self, fault: SimFault) -> None:
+    def end_fault(self, fault: SimFault) -> None:
         node = self._nodes.get(fault.node)
         match fault.kind:
             case "kill" | "old-disk" | "restore-disk" | "corrupt" | "vanish" if node is not None:

@@ -8,7 +8,7 @@ at ``--first``, which is random by default.
 
 With ``--results FILE``, each result is appended to that file, and the seeds that it already has are
 counted without running again. So a campaign can be stopped, or run in shards. Use a new file for
-each commit.
+each commit. Failures of the combined campaign are minimised, and saved as scripts.
 """
 
 import argparse
@@ -29,11 +29,12 @@ import msgspec
 from edge.sim import __main__ as sim
 from edge.sim.scenario import generators
 from tests.sim import addresses, rollouts, upgrade_scenarios
-from tests.sim.combined import scenario as combined
+from tests.sim.combined import failures, minimiser
+from tests.sim.combined import seeds as combined
 from tests.sim.unattended import scenario as unattended
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
-FAILURES_MAX = 5  # stop after this many
+FAILURES_MAX = 10
 FRESH = 2**31
 ROLLOUTS = "rollouts"
 UPGRADES = "upgrades"
@@ -47,11 +48,14 @@ GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collectio
 class SeedResult:
     """One simulation's result, small enough to pass between processes."""
 
-    seed: int
+    seed: int | str
+    """A case of the enumeration has a name instead."""
     problems: tuple[str, ...]
     features: frozenset[str] = frozenset()
     has_converged: bool = False
     counts: dict[str, int] = field(default_factory=dict)
+    script: str = ""
+    """The path of a script that repeats the failure."""
 
 
 @dataclass
@@ -60,6 +64,8 @@ class Tally:
 
     kind: str
     results_file: Path | None = None
+    max_failures: int = FAILURES_MAX
+    max_replays: int = minimiser.MAX_REPLAYS
     counts: Counter[str] = field(default_factory=Counter)
     played: int = 0
     converged: int = 0
@@ -73,7 +79,7 @@ class Tally:
         """Seconds since it began."""
         return time.monotonic() - self.began_at
 
-    def load_results(self) -> dict[int, SeedResult]:
+    def load_results(self) -> dict[int | str, SeedResult]:
         """Return the results of earlier runs, by seed."""
         if not (self.results_file and self.results_file.exists()):
             return {}
@@ -94,13 +100,27 @@ class Tally:
         self.pairs.update(product(result.features, result.features))
         if result.problems:
             self.failed.append(result)
-            emit(f"seed {result.seed} failed; reproduce with: {replay(result, self.kind)}")
+            emit(f"{result.seed} failed; reproduce with: {replay(result, self.kind)}")
             for each in result.problems[:3]:
                 emit(f"    {each}")
+
+    def print_summary(self) -> None:
+        if self.counts:
+            emit(", ".join(f"{total} {name}" for name, total in sorted(self.counts.items())))
+        if self.pairs:
+            emit("\n".join(format_coverage(self)))
+        severe = sum(failures.is_class_a(each.problems) for each in self.failed)
+        verdict = (
+            f"{len(self.failed)} failed: {severe} of class A, {len(self.failed) - severe} others"
+        )
+        verdict = verdict if self.failed else "all invariants held"
+        emit(f"{self.played} {self.kind} simulations in {self.lasted:.0f} s: {verdict}")
 
 
 def replay(result: SeedResult, kind: str) -> str:
     """Return the command that reproduces a simulation."""
+    if result.script:
+        return f"./dev python -m tests.sim.combined {result.script}"
     if events := UNATTENDED_EVENTS.get(kind):
         return f"./dev python -m tests.sim.unattended {result.seed} --events {events}"
     if kind == UPGRADES:
@@ -129,16 +149,16 @@ def emit(text: str) -> None:
     sys.stdout.flush()
 
 
-def run_seed(work: tuple[str, int]) -> SeedResult:
+def run_seed(work: tuple[str, int], max_replays: int) -> SeedResult:
     gc.set_threshold(GARBAGE_AFTER)
     kind, seed = work
     try:
-        return _simulate(kind, seed)
+        return _simulate(kind, seed, max_replays)
     except Exception as error:  # noqa: BLE001 - one simulation must not stop the others
         return SeedResult(seed, (f"the simulator failed: {error!r}",))
 
 
-def _simulate(kind: str, seed: int) -> SeedResult:
+def _simulate(kind: str, seed: int, max_replays: int) -> SeedResult:
     if events := UNATTENDED_EVENTS.get(kind):
         played = unattended.play(seed, events)
         return SeedResult(seed, played.problems, counts=dict(played.counts))
@@ -151,7 +171,10 @@ def _simulate(kind: str, seed: int) -> SeedResult:
         return SeedResult(seed, problems)
     if kind == COMBINED:
         outcome = combined.play(seed)
-        return SeedResult(seed, outcome.problems, outcome.features, outcome.has_converged)
+        path = minimiser.save_failure(str(seed), outcome.script, outcome.problems, max_replays)
+        return SeedResult(
+            seed, outcome.problems, outcome.features, outcome.has_converged, outcome.counts, path
+        )
     result = sim.simulate_seed(seed, kind)
     return SeedResult(seed, result.problems)
 
@@ -166,7 +189,7 @@ def run(tally: Tally, first: int, seeds: int, seconds: float, jobs: int) -> None
     with ProcessPoolExecutor(jobs, mp_context=context) as pool:
         waiting: set[Future[SeedResult]] = set()
         for work in _work(tally, first, seeds, seconds):
-            waiting.add(pool.submit(run_seed, work))
+            waiting.add(pool.submit(run_seed, work, tally.max_replays))
             if len(waiting) >= 2 * jobs:
                 waiting = _count(tally, waiting)
             if time.monotonic() - reported_at >= PROGRESS_INTERVAL:
@@ -191,12 +214,20 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
     stored = tally.load_results()
     for number in count():
         is_enough = number >= seeds and tally.lasted >= seconds
-        if is_enough or len(tally.failed) >= FAILURES_MAX:
+        if is_enough or len(tally.failed) >= tally.max_failures:
             return
         if result := stored.get(first + number):
             tally.add(result)
         else:
             yield tally.kind, first + number
+
+
+def add_shared_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--results", type=Path, help="append to this file, and resume from it")
+    parser.add_argument(
+        "--replays", type=int, default=minimiser.MAX_REPLAYS, help="to minimise each failure"
+    )
+    parser.add_argument("-j", "--jobs", type=int, default=2)
 
 
 def main() -> int:
@@ -217,21 +248,16 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)
-    parser.add_argument("--results", type=Path)
-    parser.add_argument("-j", "--jobs", type=int, default=2)
+    parser.add_argument("--max-failures", type=int, default=FAILURES_MAX, help="then stop")
+    add_shared_options(parser)
     args = parser.parse_args()
     first = secrets.randbelow(FRESH) if args.first is None else args.first
     has_failed = False
     for kind in args.kinds:
         emit(f"{kind} simulations, starting at seed {first}")
-        tally = Tally(kind, args.results)
+        tally = Tally(kind, args.results, args.max_failures, args.replays)
         run(tally, first, args.seeds, args.seconds, args.jobs)
-        if tally.counts:
-            emit(", ".join(f"{total} {name}" for name, total in sorted(tally.counts.items())))
-        if tally.pairs:
-            emit("\n".join(format_coverage(tally)))
-        verdict = f"{len(tally.failed)} failed" if tally.failed else "all invariants held"
-        emit(f"{tally.played} {kind} simulations in {tally.lasted:.0f} s: {verdict}")
+        tally.print_summary()
         has_failed |= bool(tally.failed)
     return int(has_failed)
 

@@ -12,11 +12,9 @@ from hub.rollouts import health_reports
 from node.failover.state_machine import FailoverStateMachine
 from node.replication.regrouping import Grouping
 from node.rollout import limits, revision_choice
-from tests.sim.combined import scenario
+from tests.sim.combined import scenario, script
 
 Mutation = Callable[[pytest.MonkeyPatch], None]
-SEARCHED_SEEDS = 150
-"""Any change of timing can make another seed the first to find a fault."""
 
 
 def standby_lacks_health_reports(patch: pytest.MonkeyPatch) -> None:
@@ -57,22 +55,19 @@ def takeovers_are_disabled(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(FailoverStateMachine, "_is_orphan", lambda *_: False)
 
 
-FIRST_SEEDS: dict[Mutation, int] = {
-    standby_lacks_health_reports: 676,
-    takeover_starts_failed_revision: 5,
-    cancelled_drain_succeeds: 3,
-    edit_loses_volume_history: 48,
-    takeovers_are_disabled: 0,
+SCRIPTS: dict[Mutation, str] = {
+    standby_lacks_health_reports: "standby-lacks-health-reports",
+    takeover_starts_failed_revision: "takeover-starts-failed-revision",
+    cancelled_drain_succeeds: "cancelled-drain-succeeds",
+    edit_loses_volume_history: "edit-loses-volume-history",
+    takeovers_are_disabled: "standby-lacks-health-reports",
 }
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize(("mutate", "first"), FIRST_SEEDS.items())
-def test_campaign_finds_a_past_fault(mutate: Mutation, first: int) -> None:
+@pytest.mark.parametrize(("mutate", "name"), SCRIPTS.items())
+def test_campaign_finds_a_past_fault(mutate: Mutation, name: str) -> None:
     with pytest.MonkeyPatch.context() as patch:
         mutate(patch)
-        seeds = range(first, first + SEARCHED_SEEDS)
-        seed = next((each for each in seeds if scenario.play(each, site_share=0).problems), None)
-    assert seed is not None
-    assert not scenario.play(seed, site_share=0).problems
+        assert scenario.play(script.load_stored(name)).problems
+    assert not scenario.play(script.load_stored(name)).problems

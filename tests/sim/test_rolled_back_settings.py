@@ -9,7 +9,7 @@ from edge.sim import network
 from edge.sim.device import runtime
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
-from tests.sim.combined.scenario import CombinedRun
+from tests.sim.combined import scenario, script
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later, world
 
 __all__ = ["world"]
@@ -244,4 +244,4 @@ def test_failed_update_rolls_back_to_a_first_revision_that_failed_too(world, fau
 
 
 def test_rollout_may_pause_at_the_only_working_revision() -> None:
-    assert not CombinedRun(962054, site_share=0.7).play().problems
+    assert not scenario.play(script.load_stored("pause-at-only-working-revision")).problems

@@ -8,8 +8,7 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from tests.sim import test_site_needs
-from tests.sim.combined import diagnosis
-from tests.sim.combined.scenario import CombinedRun
+from tests.sim.combined import diagnosis, scenario, script
 from tests.sim.test_commands import CRASH, SERVICE, run
 from tests.sim.test_site_needs import APP, PER_SITE, ROLLOUT, device_of, disconnect, runs
 from tests.sim.test_site_rollout_edits import deploy
@@ -119,4 +118,4 @@ def test_drain_fails_if_a_replica_fails_over_from_a_copy_instead_of_moving(world
 
 def test_move_fails_if_the_data_stays_on_a_third_device() -> None:
     """A deploy withdraws the move, a drain follows, and the replica fails over to the target."""
-    assert not CombinedRun(964008, site_share=0.7).play().problems
+    assert not scenario.play(script.load_stored("move-with-data-on-third-device")).problems

@@ -108,6 +108,7 @@ class SimDevice:
     """Seconds by which the wall clock is ahead of the simulation's."""
     has_ntp_time: bool = True
     is_on: bool = False
+    is_destroyed: bool = False
     is_asleep: bool = False
     wakes_at: float = 0.0
     backups: list[DiskContent] = field(default_factory=list)
@@ -221,9 +222,16 @@ class SimDevice:
                 if not volume.files.is_empty and not data_moves.is_diverged_volume(name):
                     volume.files = remains
 
+    def destroy(self) -> None:
+        """Lose the device and its volumes for good."""
+        self.cut_power()
+        self.is_destroyed = True
+        with self.environment.oracle.allow_loss(self.name):
+            self.environment.oracle.disks.pop(self.name, None)
+
     def boot(self) -> None:
         """Power the device on."""
-        if self.is_on:
+        if self.is_on or self.is_destroyed:
             return
         self.is_on = True
         self.booted_at = self.environment.kernel.now - DAEMON_START_UPTIME

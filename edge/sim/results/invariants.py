@@ -64,7 +64,7 @@ def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitB
         if run.is_strict:
             by_slot.setdefault(run.slot, []).append(run)
     pairs = (pair for _, runs in sorted(by_slot.items()) for pair in combinations(runs, 2))
-    return [overlap for one, other in pairs if (overlap := _overlap(one, other, now))]
+    return [overlap for one, other in pairs if (overlap := find_overlap(one, other, now))]
 
 
 def find_split_groups(
@@ -86,7 +86,7 @@ def find_split_groups(
         for runs in groups.values()
         for one, other in combinations(runs, 2)
         if one.node != other.node and one.slot != other.slot
-        if (overlap := _overlap(one, other, now))
+        if (overlap := find_overlap(one, other, now))
     ]
 
 
@@ -218,7 +218,8 @@ def find_colocation_violations(
     ]
 
 
-def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain | None:
+def find_overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain | None:
+    """Return the first period in which two containers ran together, unless one was fenced."""
     for a in _spans(one, now):
         for b in _spans(other, now):
             at = max(a[0], b[0])

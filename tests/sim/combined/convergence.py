@@ -10,21 +10,26 @@ from edge.model import Workload
 from edge.names import deployment_of, workload_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
-from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, signed_at
+from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, is_within_hours, signed_at
+
+ROLLBACK_SECONDS = 15.0
+"""Time from the start of a faulty container until the hub knows of its failure."""
 
 
 class Cause(StrEnum):
     """Why a request cannot be met without the operator."""
 
-    BAD_REVISION = "the program fails"
-    NO_DEVICE = "no device qualifies"
-    NO_SECRET = "the secret's value is not sealed for a suitable device"
-    NO_VALUE = "no suitable device has a value for a placeholder"
-    DATA_ELSEWHERE = "the data cannot reach a suitable device"
-    NO_DATA = "after a change of device, only an operator may create a replicated volume"
-    JOB_INTERRUPTED = "the job's attempts were interrupted"
-    MOVE_INTERRUPTED = "the move was interrupted"
-    ROLLOUT_HALTED = "the rollout failed or was interrupted"
+    BAD_REVISION = "the program fails (guides/rollouts.md#failures-and-automatic-rollback)"
+    NO_DEVICE = "no device qualifies (guides/placement.md)"
+    NO_SECRET = "the secret's value is not sealed for a suitable device (guides/secrets.md)"
+    NO_VALUE = "no suitable device has a value for a placeholder (reference/manifest.md)"
+    NO_QUORUM = "half of the voters are lost (concepts/failover.md#voters-and-quorum)"
+    DATA_ELSEWHERE = "the data cannot reach a suitable device (guides/volumes.md#placement)"
+    NO_DATA = "the data needs a promotion (guides/recovery.md#a-workload-waits-for-its-data)"
+    JOB_INTERRUPTED = "the job's attempts were interrupted (guides/jobs.md#device-failure)"
+    MOVE_INTERRUPTED = "a move failed (guides/replication.md#move-a-workload-with-its-data)"
+    ROLLOUT_HALTED = "the rollout has halted (guides/rollouts.md#effect-on-other-devices)"
+    OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
 
 
 @dataclass(frozen=True)
@@ -35,6 +40,12 @@ class Gap:
     """A replica or a deployment."""
     text: str
     causes: frozenset[Cause] = frozenset()
+    related: frozenset[str] = frozenset()
+    """The workloads whose problems can explain a replica's gap."""
+    is_outage: bool = False
+
+    def without_causes(self) -> "Gap":
+        return replace(self, causes=frozenset())
 
     def __str__(self) -> str:
         return f"{self.subject} {self.text}"
@@ -56,7 +67,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if all(map(_is_spare, gaps)) or fallback is None:
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
-    if not causes and not _was_interrupted(facts, signed_at(newest)):
+    has_finished = (newest.name, newest.version) in facts.converged
+    if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
         return gaps
     halted = Gap(newest.name, f"is not rolled out: {gaps[0]}", causes | {Cause.ROLLOUT_HALTED})
     if _must_roll_back(facts, newest, fallback):
@@ -125,13 +137,19 @@ def _was_interrupted(facts: Facts, since: float) -> bool:
 
 
 def _must_roll_back(facts: Facts, newest: Deployment, fallback: Deployment) -> bool:
-    """Return whether an undisturbed rollout has broken a service that was working."""
+    """Return whether a rollout has broken a working service, on a device without a fault."""
     assert newest.rollout is not None
     since = signed_at(newest)
-    if newest.rollout.on_failure != "rollback" or _was_interrupted(facts, since):
+    if newest.rollout.on_failure != "rollback":
         return False
     runs = [each for each in facts.runs(newest.name) if each.attempt is None]
-    broken = {e.slot for e in runs if e.version == newest.version and is_bad(facts.workload(e))}
+    broken = {
+        each.slot
+        for each in runs
+        if each.version == newest.version and is_bad(facts.workload(each))
+        if each.node not in facts.disturbed_between(since, each.began_at + ROLLBACK_SECONDS)
+        if not any(since < at < each.began_at + ROLLBACK_SECONDS for at in facts.changed_at)
+    }
     working = {e.slot for e in runs if e.ready_at + 5 < since < (e.ended_at or facts.now)}
     return bool(broken & working) and not any(map(is_bad, fallback.workloads))
 
@@ -149,8 +167,11 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
             continue  # a cordoned device gets no new replicas
         check = _job_gap if workload.run else _service_gap
         if text := check(facts, workload, own):
-            causes = frozenset(_find_causes(facts, revision, slot, workload))
-            yield Gap(slot, f"of revision {revision.version} {text}", causes)
+            causes = frozenset(find_causes(facts, revision, slot, workload))
+            needed = _with_dependencies(revision, workload)
+            related = frozenset(e.name for each in needed for e in placement_group(revision, each))
+            is_outage = not workload.run and not any(e.is_running for e in own)
+            yield Gap(slot, f"of revision {revision.version} {text}", causes, related, is_outage)
     if revision.together:
         for text in invariants.find_colocation_violations(runs, [revision.name]):
             yield Gap(revision.name, text)
@@ -158,6 +179,8 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
 
 def _service_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
     running = [each for each in runs if each.is_running]
+    if not is_within_hours(workload, facts.now):
+        return f"runs outside its hours on {running[0].node}" if running else ""
     if len(running) != 1:
         return f"runs on {', '.join(each.node for each in running) or 'no device'}"
     (run,) = running
@@ -176,7 +199,7 @@ def _job_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
     return "" if is_done else "has not succeeded"
 
 
-def _find_causes(
+def find_causes(
     facts: Facts, revision: Deployment, slot: str, workload: Workload
 ) -> Iterator[Cause]:
     for needed in _with_dependencies(revision, workload):
@@ -184,6 +207,8 @@ def _find_causes(
             yield Cause.BAD_REVISION
         elif _has_no_attempts_left(facts, revision, needed):
             yield Cause.JOB_INTERRUPTED
+        elif needed is not workload and not is_within_hours(needed, facts.now):
+            yield Cause.OUTSIDE_HOURS
         for name in needed.site_needs:
             yield from _site_need_causes(
                 facts, revision, name, facts.allowed_devices(slot, workload)
@@ -209,13 +234,16 @@ def _site_need_causes(
 def _placement_causes(
     facts: Facts, revision: Deployment, slot: str, workload: Workload
 ) -> Iterator[Cause]:
-    group = _placement_group(revision, workload)
+    group = placement_group(revision, workload)
     allowed = set.intersection(*(facts.allowed_devices(slot, each) for each in group))
     candidates = allowed & facts.schedulable_devices()
     if any(each.ports for each in group):
         candidates -= _devices_with_busy_port(facts, revision, slot)
     if not candidates:
         yield Cause.NO_DEVICE
+    short_sites = (site for site in map(facts.site_of, facts.lost) if len(site) <= 2)
+    if workload.failover == "strict" and any(site & allowed for site in short_sites):
+        yield Cause.NO_QUORUM
     pairs = product(candidates, group)
     unset = {name for name, each in pairs if PLACEHOLDER in facts.environment(each, name).values()}
     candidates -= unset
@@ -226,17 +254,50 @@ def _placement_causes(
         candidates -= lacking
         if not candidates or any(e.slot == slot and e.node in outdated for e in facts.running()):
             yield Cause.NO_SECRET
+    yield from _volume_causes(facts, revision, slot, allowed, candidates)
+
+
+def _volume_causes(
+    facts: Facts, revision: Deployment, slot: str, allowed: set[str], candidates: set[str]
+) -> Iterator[Cause]:
+    workload = revision.workloads_by_name[workload_of(slot)]
+    group = placement_group(revision, workload)
     holders = set[str]().union(*(facts.data_holders(revision.name, each) for each in group))
     if "~" in slot and all("~" in e.slot for e in facts.runs(revision.name) if e.volumes):
         site = slot.partition("~")[2].partition(".")[0]
         holders = {each for each in holders if facts.devices[each].site == site}
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))
     lacks_data = not holders and any(each.replicate for each in group)
-    if lacks_data and (has_moved or _was_displaced_before_start(facts, slot, allowed)):
+    if lacks_data and (
+        has_moved
+        or _has_lost_original(facts, revision, workload)
+        or _was_displaced_before_start(facts, slot, allowed)
+    ):
         yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
+    """Return the devices that could take a replica over, if they had its data."""
+    group = placement_group(revision, revision.workloads_by_name[workload_of(slot)])
+    devices = facts.schedulable_devices()
+    for each in group:
+        devices &= facts.allowed_devices(slot, each)
+        devices = {e for e in devices if PLACEHOLDER not in facts.environment(each, e).values()}
+        if each.ports:
+            devices -= _devices_with_busy_port(facts, revision, slot)
+    lacking, _ = _devices_without_secrets(facts, revision, group)
+    return devices - lacking
+
+
+def _has_lost_original(facts: Facts, revision: Deployment, workload: Workload) -> bool:
+    """Return whether a lost device may have had data that no copy replaces by itself."""
+    disks = (node.storage for node in facts.simulation.nodes.values())
+    copies = (each.snapshot for disk in disks for each in disk.copies.values())
+    has_copy = any(each and each.unit.deployment == revision.name for each in copies)
+    return bool(facts.lost) and (workload.failover == "none" or not has_copy)
 
 
 def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> bool:
@@ -271,7 +332,7 @@ def _data_causes(
 ) -> Iterator[Cause]:
     """Yield why a replica cannot leave the device that has its data. Only a drain moves data."""
     device = facts.devices[holder]
-    group = _placement_group(revision, workload)
+    group = placement_group(revision, workload)
     if device.scheduling != "drained":
         if any(each.replicate or each.failover == "none" for each in group):
             yield Cause.DATA_ELSEWHERE
@@ -302,7 +363,7 @@ def _has_no_attempts_left(facts: Facts, revision: Deployment, job: Workload) -> 
     return len(failed) + unseen > job.run.retries
 
 
-def _placement_group(revision: Deployment, workload: Workload) -> list[Workload]:
+def placement_group(revision: Deployment, workload: Workload) -> list[Workload]:
     """Return the workloads that decide where one of them can run."""
     if revision.together:
         return list(revision.workloads)

@@ -6,8 +6,9 @@ from edge import conditions, health
 from edge.ctl import health_rows
 from edge.ctl.fleet.fleet import open_fleet
 from edge.health.problems import Kind, Problem
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
 from tests.sim.combined.convergence import Cause, Gap
+from tests.sim.combined.failures import Rule
 
 PLACEMENT_CAUSES = {Cause.NO_DEVICE, Cause.NO_SECRET, Cause.NO_VALUE, Cause.DATA_ELSEWHERE}
 KINDS_BY_CAUSE = {
@@ -21,6 +22,7 @@ KINDS_BY_CAUSE = {
     Cause.NO_SECRET: {Kind.SECRET_MISSING, Kind.SECRET_UNDELIVERED},
     Cause.NO_VALUE: {Kind.REPLICA_UNSCHEDULABLE},
     Cause.DATA_ELSEWHERE: {Kind.REPLICA_UNSCHEDULABLE, Kind.MOVE_FAILED, Kind.VOLUME_LEFT_BEHIND},
+    Cause.NO_QUORUM: {Kind.QUORUM_LOST, Kind.VOTER_GONE},
     Cause.JOB_INTERRUPTED: {Kind.JOB_FAILED},
     Cause.MOVE_INTERRUPTED: {Kind.MOVE_FAILED},
     Cause.ROLLOUT_HALTED: {
@@ -52,13 +54,24 @@ def stalled_rollouts(gaps: Iterable[Gap]) -> dict[str, str]:
 
 
 def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterator[str]:
-    """Yield the gaps that are feasible, or for which the deployment has no matching problem."""
+    """Yield the gaps that are feasible, or that no problem explains."""
     for gap in gaps:
-        own = [e for e in problems if e.subject.deployment in {"", deployment_of(gap.subject)}]
+        if Cause.OUTSIDE_HOURS in gap.causes:
+            continue  # it ends by itself
+        own = [each for each in problems if _concerns(each, gap)]
         if not gap.causes:
-            yield f"not converged: {gap}"
+            yield f"{Rule.LASTING_OUTAGE if gap.is_outage else Rule.NOT_CONVERGED}: {gap}"
         elif not any(_names_cause(problem, cause) for problem in own for cause in gap.causes):
-            yield f"cause not reported: {gap}: {', '.join(sorted(gap.causes))}"
+            yield f"{Rule.NOT_REPORTED}: {gap}: {', '.join(sorted(gap.causes))}"
+
+
+def _concerns(problem: Problem, gap: Gap) -> bool:
+    subject = problem.subject
+    if subject.deployment not in {"", deployment_of(gap.subject)}:
+        return False
+    slots = filter(None, (subject.slot, *(row.slot for row in problem.replicas)))
+    named = {subject.workload, *map(workload_of, slots)} - {""}
+    return not (named and gap.related) or not named.isdisjoint(gap.related)
 
 
 def _names_cause(problem: Problem, cause: Cause) -> bool:

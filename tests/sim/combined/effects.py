@@ -3,12 +3,14 @@
 The hub's view of a device lags during a fault, so only undisturbed devices prove a command wrong.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 
 from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.sim.device.runtime import ContainerRun
-from tests.sim.combined.facts import Facts, is_bad
+from tests.sim.combined.facts import Facts, is_bad, is_within_hours
+from tests.sim.combined.succession import is_same_replica
 
 REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
@@ -75,25 +77,39 @@ def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterat
         yield f"{slot} does not run on {device}"
 
 
-def check_data_followed(facts: Facts, rows: dict[str, set[int]], device: str) -> Iterator[str]:
-    """The replicas that have left a device have the rows that they had there."""
-    for slot, before in rows.items():
-        runs = [each for each in facts.running() if each.slot == slot and each.node != device]
-        if runs and not any(
-            before <= facts.simulation.nodes[e.node].storage.all_rows() for e in runs
-        ):
-            yield f"{slot} runs on {runs[0].node} without its data from {device}"
+def check_handed_over(facts: Facts, sources: list[ContainerRun]) -> Iterator[str]:
+    """The replicas that have left a device have every row that they wrote there."""
+    simulation = facts.simulation
+    for source in sources:
+        runs = facts.runs(deployment_of(source.slot))
+        same = [e for e in runs if is_same_replica(facts, source, e.slot, facts.workload(e))]
+        later = [e for e in same if e.node != source.node and e.began_at > source.began_at]
+        rows = {row for row, write in enumerate(simulation.oracle.writes) if write.run is source}
+        if running := [each for each in later if each.is_running]:
+            if not any(_has_rows(facts, each, rows) for each in running):
+                yield f"{source.slot} runs on {running[0].node} without data from {source.node}"
+        elif not later and _must_still_run(facts, source):
+            yield f"{source.slot} has not started on another device than {source.node}"
 
 
-def mounted_rows(facts: Facts, device: str) -> dict[str, set[int]]:
-    """Return the rows of each service on a device that is its only instance, and can move."""
-    node = facts.simulation.nodes[device]
-    elsewhere = {each.slot for each in facts.running() if each.node != device}
-    return {
-        run.slot: {row for each in node.mounted_volumes(run).values() for row in each.files.rows}
-        for run in node.containers.running.values()
-        if run.attempt is None and run.slot not in elsewhere
-    }
+def _has_rows(facts: Facts, run: ContainerRun, rows: set[int]) -> bool:
+    mounted = facts.simulation.nodes[run.node].mounted_volumes(run).values()
+    missing = rows.difference(*(each.files.rows for each in mounted))
+    return all(facts.simulation.oracle.writes[e].volume.name not in run.volumes for e in missing)
+
+
+def _must_still_run(facts: Facts, run: ContainerRun) -> bool:
+    newest = facts.newest.get(deployment_of(run.slot))
+    if newest is None or "@" in run.slot or facts.has_failed(newest):
+        return False
+    workload = dict(facts.slots(newest)).get(run.slot)
+    return workload is not None and is_within_hours(workload, facts.now)
+
+
+def sole_services(facts: Facts) -> list[ContainerRun]:
+    """Return the running services that have no duplicate."""
+    counts = Counter(each.slot for each in facts.running())
+    return [e for e in facts.running() if e.attempt is None and counts[e.slot] == 1]
 
 
 def _ran_since(facts: Facts, run: ContainerRun, at: float) -> bool:

@@ -1,8 +1,10 @@
 """What the oracle knows: the operator's documents, the faults, and the containers that ran.
 
-It reads neither the scheduler's decisions nor the devices' reports.
+It reads neither the scheduler's decisions nor the devices' reports. Like an operator, it learns of
+a rollback from the events.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
@@ -10,13 +12,14 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from edge import control_labels, documents, envelope, sealing
-from edge.documents import Control, Deployment, Document, Node, Secret, Tombstone
+from edge.documents import Control, Deployment, Document, Node, Revocation, Secret, Tombstone
 from edge.model import Workload
 from edge.names import deployment_of, parts_of
 from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
 from edge.sim.simulation import Simulation
+from edge.units import DAY, HOUR, MINUTE
 
 VALUE = "freezer"
 PLACEHOLDER = f"@{{{VALUE}}}"
@@ -40,8 +43,22 @@ class Facts:
         """`value_name` → device name or "" for the operator → its copy of the secret."""
         self.secret_values: dict[str, list[bytes]] = defaultdict(list)
         """The values that each `value_name` has had, oldest first."""
-        self.disturbed_at = dict.fromkeys(simulation.nodes, -RECOVERY_SECONDS)
-        """When each device was last down, out of reach or hit by another fault."""
+        self.deleted_at: dict[str, float] = {}
+        self.move_asked_at: dict[str, float] = {}
+        """When each device was last drained, or a replica of each deployment was to move."""
+        self.changed_at: list[float] = []
+        """When commands have changed a device."""
+        self.off_at: dict[str, float] = {}
+        """When each device was last without power."""
+        self.lost: set[str] = set()
+        """The devices that have failed for good."""
+        self.revoked: set[str] = set()
+        self.converged: set[tuple[str, int]] = set()
+        """The revisions that have once run everywhere."""
+        self.exemptions: set[str] = set()
+        """The names of the limits that the oracle has applied."""
+        self._disturbances: dict[str, list[list[float]]] = defaultdict(list)
+        """The periods in which each device was down, out of reach or hit by another fault."""
         self._has_left_data = False
         simulation.injector.data_monitor.must_keep_data = self._must_keep_data
         simulation.kernel.at(3.0, self._sample)
@@ -57,10 +74,14 @@ class Facts:
                 self.newest[document.name] = document
             case Tombstone():
                 self.newest.pop(document.name, None)
+                self.deleted_at[document.name] = self.now
+            case Revocation():
+                self.revoked = {self.simulation.environment.names[e] for e in document.devices}
             case Control():
                 self.controls[document.name, document.target].append(document.action)
             case Node():
                 self.devices[document.name] = document
+                self.changed_at.append(self.now)
                 self._has_left_data |= control_labels.drain_leaves_data(document.labels)
             case Secret():
                 device = self.simulation.environment.names.get(document.recipient, "")
@@ -70,7 +91,46 @@ class Facts:
 
     def disturbed_since(self, at: float) -> set[str]:
         """Return the devices that have suffered from a fault since a time."""
-        return {name for name, last in self.disturbed_at.items() if last + RECOVERY_SECONDS > at}
+        return self.disturbed_between(at, self.now)
+
+    def disturbed_between(self, start: float, end: float) -> set[str]:
+        return {
+            name
+            for name, periods in self._disturbances.items()
+            if any(first <= end and last + RECOVERY_SECONDS > start for first, last in periods)
+        }
+
+    def mark_disturbed(self, name: str, until: float) -> None:
+        periods = self._disturbances[name]
+        if periods and periods[-1][1] + RECOVERY_SECONDS > self.now:
+            periods[-1][1] = max(periods[-1][1], until)
+        else:
+            periods.append([self.now, until])
+
+    def site_of(self, device: str) -> set[str]:
+        """Return a device and its neighbours."""
+        site = self.devices[device].site
+        return {name for name, each in self.devices.items() if each.site == site}
+
+    def history(self, deployment: str) -> list[Deployment]:
+        return [each for each in self.revisions.values() if each.name == deployment]
+
+    def revision(self, run: ContainerRun) -> Deployment:
+        return self.revisions[deployment_of(run.slot), run.started_in]
+
+    def is_rolled_back(self, revision: Deployment) -> bool:
+        """Return whether the hub has announced that all devices go back."""
+        subject = f"{revision.name} revision {revision.version}"
+        texts = tuple(f"{subject} {each}" for each in ("is rolling back", "failed,", "was aborted"))
+        return any(each.text.startswith(texts) for each in self.simulation.trace.lines)
+
+    def has_failed(self, revision: Deployment) -> bool:
+        """Return whether a revision was aborted, or has failed on at least one device."""
+        events = (each for each in self.simulation.trace.lines if each.kind == "bad")
+        own = (each.text for each in events if deployment_of(each.slot) == revision.name)
+        is_bad_somewhere = any(re.match(rf"revision {revision.version}\b", each) for each in own)
+        is_aborted = "abort" in self.controls[revision.name, revision.version]
+        return is_bad_somewhere or is_aborted or self.is_rolled_back(revision)
 
     def runs(self, deployment: str) -> list[ContainerRun]:
         return [e for e in self.simulation.container_runs if deployment_of(e.slot) == deployment]
@@ -129,6 +189,7 @@ class Facts:
                 suffixes = [f"~{site}{number}" for site in sites for number in numbers]
             elif workload.every:
                 devices = (each for each in self.devices.values() if _matches(each, workload))
+                devices = (each for each in devices if each.name not in self.revoked)
                 suffixes = [f"@{each.name}" for each in devices if each.scheduling != "drained"]
             else:
                 suffixes = [f".{index + 1}" for index in range(workload.replicas)]
@@ -146,7 +207,8 @@ class Facts:
         }
 
     def schedulable_devices(self) -> set[str]:
-        return {name for name, each in self.devices.items() if each.scheduling == "active"}
+        active = {name for name, each in self.devices.items() if each.scheduling == "active"}
+        return active - self.lost
 
     def data_holders(self, deployment: str, workload: Workload) -> set[str]:
         """Return the devices that have one of a workload's volumes."""
@@ -175,8 +237,10 @@ class Facts:
         for name, device in simulation.nodes.items():
             is_online = device.daemon is not None and device.daemon.hub.session.is_up
             is_linked = has_hub and is_online and network.is_connected(name, BROKER)
-            if not (is_linked and device.is_working):
-                self.disturbed_at[name] = max(self.disturbed_at[name], self.now)
+            if not (is_linked and device.is_working) and name not in self.revoked:
+                self.mark_disturbed(name, self.now)
+            if not device.is_on:
+                self.off_at[name] = self.now
         simulation.kernel.after(SAMPLE_INTERVAL, self._sample)
 
 
@@ -201,6 +265,14 @@ def _decrypt(secret: Secret, device: str) -> bytes:
 
 def is_bad(workload: Workload) -> bool:
     return FAULT_VARIABLE in workload.env
+
+
+def is_within_hours(workload: Workload, at: float) -> bool:
+    """Return whether a workload may run at a simulated time. Its window must be daily."""
+    if workload.hours is None:
+        return True
+    minute, hour = map(int, workload.hours.opens.split()[:2])
+    return (fleet.SIM_START_TIME + at - hour * HOUR - minute * MINUTE) % DAY < workload.hours.lasts
 
 
 def signed_at(document: Deployment | Node | Secret) -> float:

@@ -7,7 +7,8 @@ from edge.sim import network
 from edge.sim.network import BROKER, HUB
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import FaultKind, SimFault
-from tests.sim.combined.facts import Facts
+from tests.sim.combined.scenario import CombinedRun
+from tests.sim.combined.script import Fault, Loss
 
 DEVICE_FAULTS: Mapping[str, tuple[FaultKind, ...]] = {
     "power-cut": ("kill",),
@@ -16,7 +17,9 @@ DEVICE_FAULTS: Mapping[str, tuple[FaultKind, ...]] = {
 }
 DURATIONS = ((0.5, 4.0), (4.0, 15.0), (15.0, 40.0))
 """Ranges of seconds: a fault may end unnoticed, after a takeover, or after the broker's timeout."""
-FAILOVER_SECONDS = 10.0
+LONG_DURATIONS = ((60.0, 120.0), (120.0, 330.0))
+"""These outlast a rollout's deadline, ``max_lag``, or the waits for a standby and after a boot."""
+LONG_FAULT_SHARE = 0.1
 WEIGHTS = {
     "power-cut": 6, "site-power-cut": 1, "crash": 4, "host-fault": 2, "network": 5, "hub-outage": 4,
 }  # fmt: skip
@@ -25,11 +28,12 @@ WEIGHTS = {
 class Incidents:
     """Starts faults, each with its end."""
 
-    def __init__(self, facts: Facts) -> None:
-        self.features: set[str] = set()
-        self.ends_at = 0.0
-        self._facts = facts
-        self._rng = facts.simulation.kernel.seeded_rng("incidents")
+    def __init__(self, run: CombinedRun) -> None:
+        self.features = run.features
+        self._run = run
+        self._facts = run.facts
+        self._rng = run.simulation.kernel.seeded_rng("incidents")
+        self._is_long_fault_due = self._rng.random() < LONG_FAULT_SHARE
 
     def start_random_fault(self) -> None:
         rng = self._rng
@@ -53,19 +57,28 @@ class Incidents:
             pairs, text = faults.random_cut(list(devices), rng)
             self._start("cut", pairs=pairs, text=text)
 
-    def force_failover(self) -> str:
-        """Cut the power of a device with a service until a standby can take over; return it."""
-        in_use = [each.node for each in self._facts.running() if each.attempt is None]
-        if not in_use:
-            return ""
-        victim = self._rng.choice(in_use)
-        self.features.add("power-cut")
-        self._start("kill", duration=FAILOVER_SECONDS, node=victim)
-        return victim
+    def lose_device(self) -> None:
+        """Destroy a device that has a neighbour."""
+        facts = self._facts
+        names = [*facts.devices, *[each.node for each in facts.running()] * 4]
+        victim = self._rng.choice([each for each in names if len(facts.site_of(each)) > 1])
+        self.features.add("revocation")
+        self._run.perform(Loss(node=victim, seconds=self._draw_duration()))
 
-    def stall_link(self, node: str, seconds: float) -> None:
+    def stall_link(self) -> None:
+        facts = self._facts
+        node = self._rng.choice([each.node for each in facts.running()] or list(facts.devices))
         self.features.add("stalls")
-        self._start("stall", duration=seconds, node=node)
+        for _ in range(self._rng.randint(1, 3)):
+            facts.simulation.run_for(self._rng.uniform(*faults.STALL_GAP_SECONDS))
+            self._start("stall", duration=self._rng.uniform(*faults.STALL_SECONDS), node=node)
+
+    def _draw_duration(self) -> float:
+        if self._is_long_fault_due:
+            self._is_long_fault_due = False
+            self.features.add("long-fault")
+            return self._rng.uniform(*self._rng.choice(LONG_DURATIONS))
+        return self._rng.uniform(*self._rng.choice(DURATIONS))
 
     def _start_hub_outage(self, victim: str) -> None:
         host = self._rng.choice([HUB, BROKER])
@@ -79,15 +92,8 @@ class Incidents:
             self._start("kill", node=victim)
 
     def _start(self, kind: FaultKind, duration: float = 0.0, **details: Any) -> None:
-        facts = self._facts
-        duration = duration or self._rng.uniform(*self._rng.choice(DURATIONS))
-        until = (
-            facts.now if kind in {"stop", "address", "restart", "wipe"} else facts.now + duration
-        )
-        fault = SimFault(kind=kind, at=facts.now, until=until, **details)
-        fault = faults.maybe_cut_uplinks(fault, self._rng)
-        facts.simulation.injector.schedule_fault(fault)
-        self.ends_at = max(self.ends_at, until)
-        affected = {fault.node, *(host for pair in fault.pairs for host in pair)}
-        for name in affected & facts.devices.keys() or facts.devices:
-            facts.disturbed_at[name] = max(facts.disturbed_at[name], until)
+        is_instant = kind in {"stop", "address", "restart", "wipe"}
+        seconds = 0.0 if is_instant else round(duration or self._draw_duration(), 3)
+        cut = faults.maybe_cut_uplinks(SimFault(kind=kind, at=0.0, **details), self._rng)
+        details |= {"pairs": cut.pairs, "text": cut.text}
+        self._run.perform(Fault(kind=kind, seconds=seconds, **details))

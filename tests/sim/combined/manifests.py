@@ -12,12 +12,15 @@ from edge.errors import ManifestError
 from edge.model import Workload
 from edge.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.facts import VALUE
+from tests.sim.combined.succession import PROGRAM_VARIABLE
 
 Table = dict[str, Any]
 WORKLOAD_NAMES = ("api", "cache", "db", "queue", "web")
 VOLUME_NAMES = ("data", "files", "logs")
 ROLES = ("back", "front")
 SECRET = "token"
+HOURS = (("0 7", "12h"), ("0 20", "1h"), ("1 8", "12h"), ("0 7", "61m"))
+"""A simulation starts at 08:00, so a window is open, closed, about to open or about to close."""
 MAX_EDIT_ATTEMPTS = 200
 MAX_WORKLOADS = 3
 GROUP_KEYS = ("every", "failover", "rejoin", "require", "sites")
@@ -66,6 +69,20 @@ def _has_site_settings(table: Table, workload: Workload) -> bool:
     return all(actual == expected for actual, expected in pairs)
 
 
+def without_obstacles(table: Table) -> Table:
+    """Return a manifest with a new, working build that every device can run."""
+    table = deepcopy(table)
+    table.pop("secret", None)
+    if "values" in table:
+        table["values"][VALUE] = "-18"
+    for workload in table["workload"].values():
+        workload["env"].pop(FAULT_VARIABLE, None)
+        workload["env"]["BUILD"] = "corrected"
+        for key in ("require", "ports", "order", "secrets", "hours"):
+            workload.pop(key, None)
+    return table
+
+
 def features(deployment: Deployment) -> Iterator[str]:
     """Yield the features that a revision uses."""
     for each in deployment.workloads:
@@ -90,6 +107,7 @@ def features(deployment: Deployment) -> Iterator[str]:
             "values": each.value_tables,
             "site-secret": "site" in each.secrets_per.values(),
             "node-secret": "node" in each.secrets_per.values(),
+            "hours": each.hours,
             "mapped-port": any(port.target for port in each.serves),
         }
         yield from (name for name, is_used in used.items() if is_used)
@@ -114,6 +132,7 @@ class ManifestGenerator:
             self._toggle_replicate: 3,
             self._toggle_secret: 2,
             self._set_rollout: 4,
+            self._toggle_hours: 1,
         }
 
     def create(self, name: str) -> Table:
@@ -145,7 +164,7 @@ class ManifestGenerator:
         return table
 
     def _accept(self, table: Table) -> bool:
-        """Leave out what `site_manifests` draws, so that stored seeds keep their manifests."""
+        """Leave out what `site_manifests` draws."""
         written = table["workload"].values()
         if len(written) > MAX_WORKLOADS or any({"every", "replicas"} <= e.keys() for e in written):
             return False
@@ -158,7 +177,7 @@ class ManifestGenerator:
         self._builds += 1
         return {
             "image": "registry.example/app:1",
-            "env": {"BUILD": str(self._builds)},
+            "env": {"BUILD": str(self._builds), PROGRAM_VARIABLE: str(self._builds)},
             "health": {"tcp": ":80", "every": "2s"},
         }
 
@@ -261,6 +280,10 @@ class ManifestGenerator:
     def _toggle_secret(self, table: Table) -> None:
         target = self._rng.choice(["$TOKEN", "/run/secrets/token"])
         toggle(self._pick(table), "secrets", {SECRET: target})
+
+    def _toggle_hours(self, table: Table) -> None:
+        opens, lasts = self._rng.choice(HOURS)
+        toggle(self._pick(table), "hours", {"opens": f"{opens} * * *", "lasts": lasts})
 
     def _set_rollout(self, table: Table) -> None:
         strategies = ["rolling", "canary", "canary", "all-at-once", "blue-green"]

@@ -1,67 +1,59 @@
-"""An operator who runs random commands, often before the previous one has finished."""
+"""Runs commands, and checks the effect of each one that reports success."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
 from pathlib import Path
 
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.rollout.waves import lot
-from tests.sim.combined import effects
+from tests.sim.combined import effects, manifests
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, content
-from tests.sim.combined.manifests import ROLES, SECRET, ManifestGenerator, Table, matches_manifest
+from tests.sim.combined.failures import Rule
+from tests.sim.combined.manifests import Table
+from tests.sim.combined.script import Command
 
 EffectCheck = Callable[[Process], Iterable[str]]
 TIMEOUT = "--timeout 60s"
 
 
-class RandomOperator:
-    """Runs commands, and checks the effect of each one that reports success."""
+def deploy_command(table: Table) -> Command:
+    return Command(line=f"deploy {table['name']}.toml --yes {TIMEOUT}", manifest=table)
 
+
+class Operator:
     def __init__(self, facts: Facts) -> None:
         self.processes: list[Process] = []
         self.violations: list[str] = []
-        self.features: set[str] = set()
-        """The kinds of command from which the hub has accepted a document."""
+        self.rescues: Counter[str] = Counter()
+        """How often the fleet needed each remedy."""
+        self.manifests: dict[str, Table] = {}
         self._facts = facts
-        self._rng = facts.simulation.kernel.seeded_rng("operator")
-        self._generator = ManifestGenerator(self._rng, list(facts.simulation.scenario.sites))
-        self._manifests: dict[str, Table] = {}
 
     @property
     def is_waiting(self) -> bool:
         return any(each.exit_code is None for each in self.processes)
 
-    def create_deployment(self, name: str) -> None:
-        self._deploy("", self._generator.create(name))
+    def execute(self, command: Command) -> Process:
+        """Start a command, without waiting for its end."""
+        facts = self._facts
+        self._write_files(command)
+        check = self._prepare_check(command)
 
-    def run_random_command(self) -> None:
-        name = self._rng.choice(list(self._manifests))
-        weights = {
-            self._edit: 12,
-            self._drain: 4,
-            self._change_device: 2,
-            self._move: 2,
-            self._scale: 3,
-            self._delete: 1,
-        }
-        newest = self._facts.newest.get(name)
-        if newest is None:
-            self._edit(name)
-            return
-        if newest.version > 1:
-            weights[self._undo] = 3
-        if newest.fallback and self.is_waiting:
-            weights[self._control_rollout] = 8
-        if any(each.secrets for each in newest.workloads):
-            weights[self._rotate_secret] = 5
-        if not all(each.replicas or each.every for each in newest.workloads):
-            weights[self._start] = 15
-        (command,) = self._rng.choices(list(weights), list(weights.values()))
-        command(name)
+        def on_exit(process: Process) -> None:
+            if process.exit_code == 0:
+                success = f"{Rule.FALSE_SUCCESS}: `{command.line}` at {facts.now:.1f} s"
+                self.violations += [f"{success}: {each}" for each in check(process)]
+
+        facts.simulation.log("command", "ctl", command.line)
+        process = Process(facts.simulation, command.line, on_exit)
+        self.processes.append(process)
+        process.start()
+        process.resume()
+        return process
 
     def continue_rollouts(self) -> None:
         """Resume the rollouts that this operator has paused, and promote those that need it."""
@@ -70,9 +62,11 @@ class RandomOperator:
             if newest.rollout is None or not newest.fallback or "abort" in actions:
                 continue
             if actions[-1:] == ["pause"]:
-                self.resume_rollout(name)
+                self.execute(Command(line=f"rollout resume {name}"))
             elif "promote" not in actions and self._needs_promotion(newest):
-                self._run("", f"rollout promote {name}")
+                if newest.rollout.strategy != "blue-green":
+                    self.rescues["rollout promote"] += 1
+                self.execute(Command(line=f"rollout promote {name}"))
 
     def _needs_promotion(self, revision: Deployment) -> bool:
         """Return whether a rollout is blue-green, or has paused at an empty percentage wave."""
@@ -87,8 +81,9 @@ class RandomOperator:
         has_paused = any(pause in str(each) for each in self._facts.simulation.trace.lines)
         return has_paused and len(revision.rollout.waves) > 1
 
-    def resume_rollout(self, name: str) -> None:
-        self._run("", f"rollout resume {name}")
+    def rescue(self, line: str) -> None:
+        self.rescues[" ".join(line.split()[:2])] += 1
+        self.execute(Command(line=line))
 
     def retry(self, gaps: Iterable[Gap]) -> None:
         """Repeat what a fault has interrupted, as the manual advises."""
@@ -103,32 +98,53 @@ class RandomOperator:
             if gap.causes <= {Cause.ROLLOUT_HALTED, Cause.JOB_INTERRUPTED}:
                 lines.append(f"rollout undo {newest.name} --to {newest.version} --yes {TIMEOUT}")
         for line in dict.fromkeys(lines):
-            self._run("", line)
+            self.rescue(line)
 
-    def _run(self, feature: str, line: str, check: EffectCheck = lambda _: ()) -> None:
-        def on_exit(process: Process) -> None:
-            if process.exit_code == 0:
-                success = f"false success: `{line}` at {self._facts.now:.1f} s"
-                self.violations += [f"{success}: {each}" for each in check(process)]
-
-        self._facts.simulation.log("command", "ctl", line)
-        process = Process(self._facts.simulation, line, on_exit)
-        self.processes.append(process)
-        process.start()
-        process.resume()
-        if feature and process.documents:
-            self.features.add(feature)
-
-    def _revise(
-        self, feature: str, line: str, name: str, is_requested: Callable[[Deployment], bool]
-    ) -> None:
-        """Run a command that signs a revision of a deployment or workload, and waits for it."""
+    def correct(self, names: Iterable[str]) -> None:
+        """Remove every obstacle that the operator has made, and deploy again."""
         facts = self._facts
+        for name, device in facts.devices.items():
+            if device.scheduling != "active" and name not in facts.lost:
+                self.execute(Command(line=f"node uncordon {name}"))
+        for name in names:
+            self.rescues["corrected deploy"] += 1
+            self.execute(deploy_command(manifests.without_obstacles(self.manifests[name])))
+
+    def _write_files(self, command: Command) -> None:
+        for path, text in (command.files or {}).items():
+            Path(path).parent.mkdir(exist_ok=True)
+            Path(path).write_text(text)
+        if table := command.manifest:
+            self.manifests[table["name"]] = table
+            text = toml.format_manifest(table)
+            Path(f"{table['name']}.toml").write_text(text)
+            for section in text.split("\n\n"):
+                self._facts.simulation.log("manifest", "ctl", section.strip().replace("\n", "; "))
+
+    def _prepare_check(self, command: Command) -> EffectCheck:
+        facts = self._facts
+        match command.line.split():
+            case ["deploy" | "scale" | "stop" | "start", name, *_] | ["rollout", "undo", name, *_]:
+                return self._revision_check(command, name.removesuffix(".toml"))
+            case ["delete", name, *_]:
+                return lambda process: effects.check_removed(facts, name, set(), process.began_at)
+            case ["secret", "set" | "generate", name, *options]:
+                return self._secret_check(command, name, options)
+            case ["node", "drain", *arguments]:
+                return self._drain_check(arguments)
+            case ["move", slot, "--to", target, *_]:
+                return self._move_check(slot, target)
+        return lambda _: ()
+
+    def _revision_check(self, command: Command, name: str) -> EffectCheck:
+        """Check a command that signs a revision of a deployment or workload."""
+        facts = self._facts
+        line = command.line
         before = facts.newest.get(deployment_of(name))
 
         def check(process: Process) -> Iterator[str]:
             revision = next((e for e in process.documents if isinstance(e, Deployment)), before)
-            if revision is None or not is_requested(revision):
+            if revision is None or not self._is_requested(command, before, revision):
                 yield "the signed revision is not the requested one"
                 return
             if line.startswith(("stop", "scale")):
@@ -137,119 +153,78 @@ class RandomOperator:
             if not line.startswith("stop"):
                 yield from effects.check_deployed(facts, revision, process.began_at)
 
-        self._run(feature, f"{line} --yes {TIMEOUT}", check)
+        return check
 
-    def _edit(self, name: str) -> None:
-        self._deploy("edit", self._generator.edit(self._manifests[name]))
-
-    def _deploy(self, feature: str, table: Table) -> None:
-        name = table["name"]
-        self._manifests[name] = table
-        text = toml.format_manifest(table)
-        Path(f"{name}.toml").write_text(text)
-        for section in text.split("\n\n"):
-            self._facts.simulation.log("manifest", "ctl", section.strip().replace("\n", "; "))
-        workloads = table["workload"]
-        needs_secret = any(SECRET in each.get("secrets", ()) for each in workloads.values())
-        is_set = self._facts.secrets[f"{name}/{SECRET}"]
-        if needs_secret and not is_set and self._rng.random() < 0.9:
-            self._set_secret(name, feature="")
-        self._revise(feature, f"deploy {name}.toml", name, partial(matches_manifest, table))
-
-    def _undo(self, name: str) -> None:
-        earlier = [each for each in self._facts.revisions.values() if each.name == name]
-        line = f"rollout undo {name}"
-        if self._rng.getrandbits(1):
-            earlier = [self._rng.choice(earlier)]
-            line += f" --to {earlier[0].version}"
-        contents = [list(map(content, each.workloads)) for each in earlier]
-        self._revise("undo", line, name, lambda new: list(map(content, new.workloads)) in contents)
-
-    def _scale(self, name: str) -> None:
-        workload = self._rng.choice(self._facts.newest[name].workloads)
-        count = self._rng.randint(0, 3)
-        target = f"{name}/{workload.name}"
-        line = f"scale {target} {count}"
-        if count == 0 or workload.every or workload.replicate:
-            count = 0
-            target = self._rng.choice([name, target])
-            line = f"stop {target}"
-
-        def is_requested(revision: Deployment) -> bool:
-            scaled = revision.workloads_by_name.get(workload.name)  # a rollback may have removed it
-            if count and scaled and scaled.every == "site":  # it was stopped
-                return count == (scaled.replicas or 1)
-            return count == sum(slot.startswith(target) for slot, _ in self._facts.slots(revision))
-
-        self._revise("scale", line, target, is_requested)
-
-    def _start(self, name: str) -> None:
-        def is_requested(revision: Deployment) -> bool:
-            return all(each.replicas or each.every for each in revision.workloads)
-
-        self._revise("scale", f"start {name}", name, is_requested)
-
-    def _delete(self, name: str) -> None:
-        def check(process: Process) -> Iterator[str]:
-            return effects.check_removed(self._facts, name, set(), process.began_at)
-
-        self._run("delete", f"delete {name} --yes {TIMEOUT}", check)
-
-    def _control_rollout(self, name: str) -> None:
-        action = self._rng.choice(["pause", "resume", "promote", "abort"])
-        self._run("rollout-control", f"rollout {action} {name}")
-
-    def _rotate_secret(self, name: str) -> None:
-        self._set_secret(name, feature="secret-set")
-
-    def _set_secret(self, name: str, feature: str) -> None:
-        values = self._facts.secret_values[f"{name}/{SECRET}"]
-        index = len(values)
-        values.append(b"value %d" % index)
-        Path("secret").write_bytes(values[index])
-
-        def check(process: Process) -> Iterator[str]:
-            return effects.check_rotated(self._facts, f"{name}/{SECRET}", index, process.began_at)
-
-        self._run(feature, f"secret set {name}/{SECRET} --from-file secret --yes {TIMEOUT}", check)
-
-    def _drain(self, name: str) -> None:
+    def _is_requested(self, command: Command, before: Deployment, signed: Deployment) -> bool:
         facts = self._facts
-        in_use = [each.node for each in facts.runs(name) if each.is_running]
-        device = self._rng.choice(in_use or list(facts.devices))
-        rows = effects.mounted_rows(facts, device)
+        match command.line.split():
+            case ["rollout", "undo", name, option, number, *_]:
+                earlier = [each for each in facts.history(name) if each.version <= signed.version]
+                if option == "--to":
+                    earlier = [facts.revisions[name, int(number)]]
+                elif signed is not before:
+                    earlier.pop()
+                contents = [list(map(content, each.workloads)) for each in earlier]
+                return list(map(content, signed.workloads)) in contents
+            case ["start", *_]:
+                return all(each.replicas or each.every for each in signed.workloads)
+            case ["stop", target, *_]:
+                return not any(slot.startswith(target) for slot, _ in facts.slots(signed))
+            case ["scale", target, count, *_]:
+                scaled = signed.workloads_by_name[target.partition("/")[2]]
+                # After a rollback, the command changes the rollback target.
+                bases = (before, facts.fallback(before) or before)
+                old = [e for base in bases for e in base.workloads if e.name == scaled.name]
+                is_same_kind = any(
+                    e.every == scaled.every or not (e.every or e.replicas) for e in old
+                )
+                replicas = (scaled.replicas or 1) if scaled.every == "site" else scaled.replicas
+                return is_same_kind and replicas == int(count)
+        return manifests.matches_manifest(command.manifest, signed)
 
-        def check(process: Process) -> Iterator[str]:
-            yield from effects.check_drained(facts, device, process.began_at)
-            yield from effects.check_data_followed(facts, rows, device)
-
-        self._run("drain", f"node drain {device} --wait {TIMEOUT}", check)
-        later = self._rng.choice(["", "uncordon", "uncordon", "drain --leave-data"])
-        if later:
-            delay = self._rng.uniform(0.0, self._rng.choice([2.0, 20.0]))
-            facts.simulation.kernel.after(delay, lambda: self._run("", f"node {later} {device}"))
-
-    def _change_device(self, _: str) -> None:
-        device = self._rng.choice(list(self._facts.devices.values()))
-        if device.scheduling != "active":
-            self._run("cordon", f"node uncordon {device.name}")
-        elif self._rng.getrandbits(1):
-            self._run("cordon", f"node cordon {device.name}")
-        else:
-            role = next(each for each in ROLES if each != device.labels["role"])
-            self._run("label", f"node label {device.name} role={role}")
-
-    def _move(self, name: str) -> None:
+    def _secret_check(self, command: Command, secret: str, options: list[str]) -> EffectCheck:
+        """Check `secret set` or `generate`. A file in a folder is named after its target."""
         facts = self._facts
-        services = [each for each in facts.runs(name) if each.is_running and not each.attempt]
-        if not services:
-            return
-        run = self._rng.choice(services)
-        target = self._rng.choice([each for each in facts.devices if each != run.node])
-        rows = {run.slot: effects.mounted_rows(facts, run.node).get(run.slot, set())}
+        targets = {"--node": facts.devices, "--site": facts.simulation.scenario.sites}
+
+        def value_name(target: str) -> str:
+            return f"{secret}{'@' if target in facts.devices else '~'}{target}"
+
+        indexes = {}
+        for path, text in (command.files or {}).items():
+            name = value_name(Path(path).name) if "/" in path else secret
+            indexes[name] = len(facts.secret_values[name])
+            facts.secret_values[name].append(text.encode())
 
         def check(process: Process) -> Iterator[str]:
-            yield from effects.check_moved(facts, run.slot, target, process.began_at)
-            yield from effects.check_data_followed(facts, rows, run.node)
+            for name, index in indexes.items():
+                yield from effects.check_rotated(facts, name, index, process.began_at)
+            for target in sorted({*targets.get(options[0], ())} - facts.revoked):
+                if {target, "*"} & {*options} and not facts.secrets[value_name(target)]:
+                    yield f"{value_name(target)} has no value"
 
-        self._run("move", f"move {run.slot} --to {target} {TIMEOUT}", check)
+        return check
+
+    def _drain_check(self, arguments: list[str]) -> EffectCheck:
+        facts = self._facts
+        (device,) = facts.devices.keys() & arguments
+        facts.move_asked_at[device] = facts.now
+        sources = [each for each in effects.sole_services(facts) if each.node == device]
+
+        def check(process: Process) -> Iterator[str]:
+            if "--wait" in arguments:
+                yield from effects.check_drained(facts, device, process.began_at)
+                yield from effects.check_handed_over(facts, sources)
+
+        return check
+
+    def _move_check(self, slot: str, target: str) -> EffectCheck:
+        facts = self._facts
+        facts.move_asked_at[deployment_of(slot)] = facts.now
+        sources = [e for e in effects.sole_services(facts) if e.slot == slot and e.node != target]
+
+        def check(process: Process) -> Iterator[str]:
+            yield from effects.check_moved(facts, slot, target, process.began_at)
+            yield from effects.check_handed_over(facts, sources)
+
+        return check

@@ -6,6 +6,7 @@ from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from tests.sim.combined.facts import Facts, is_bad, signed_at
+from tests.sim.combined.failures import Rule
 
 SPREAD_SECONDS = 7.0
 """Time after the bake time in which all devices learn the outcome."""
@@ -97,4 +98,4 @@ class RegressionMonitor:
         if workload and run.attempt is None and not facts.has_content(run, workload):
             started = f"{run.node} at {run.began_at:.1f} s started revision {run.version}"
             settled = f"which had settled on revision {outcome.in_force.version}"
-            self.violations.append(f"regression: {started} of {run.slot}, {settled}")
+            self.violations.append(f"{Rule.REGRESSION}: {started} of {run.slot}, {settled}")

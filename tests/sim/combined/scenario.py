@@ -1,50 +1,44 @@
-"""Plays one seed: deploys, then commands and faults, then time for the fleet to settle.
+"""Plays commands and faults, gives the fleet time to settle, and judges the result.
 
-A last power cut then shows whether the fleet can still fail over after all those changes.
+The operator then repairs what is left, and a last power cut shows whether the fleet can still fail
+over after all those changes.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
-from random import Random
+from functools import partial
+
+from msgspec.structs import replace
 
 from edge.documents import Deployment, Document
 from edge.names import deployment_of
 from edge.placement.replica_revisions import is_superseded
-from edge.sim import fleet
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.event_loop import TraceEntry
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
-from edge.sim.scenario import faults
+from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.combined import convergence, diagnosis, edgectl, manifests, site_rules
-from tests.sim.combined.convergence import Gap
+from node.device.event import Event
+from tests.sim.combined import convergence, diagnosis, edgectl, manifests, site_rules, succession
+from tests.sim.combined.convergence import Cause, Gap
+from tests.sim.combined.downtime import DowntimeMonitor
 from tests.sim.combined.facts import Facts
-from tests.sim.combined.incidents import FAILOVER_SECONDS, Incidents
-from tests.sim.combined.operator import RandomOperator
+from tests.sim.combined.failures import Rule, worst_first
+from tests.sim.combined.operator import Operator
 from tests.sim.combined.regressions import RegressionMonitor
-from tests.sim.combined.site_operator import SiteOperator
+from tests.sim.combined.script import Command, Fault, Loss, Script, Step, Wait
 
-FLEETS = ({"a": 2}, {"a": 3}, {"a": 3}, {"a": 3}, {"a": 3, "b": 1}, {"a": 2, "b": 2})
-SHOP_FLEETS = (
-    {"shop-1": 3},
-    {"shop-1": 2, "shop-2": 2},
-    {"shop-1": 3, "shop-2": 1},
-    {"shop-1": 2, "shop-2": 2, "office": 1},
-)
-SITE_SHARE = 0.7
-"""The share of seeds that also draw the keys for applications at every site."""
-SECOND_DEPLOY_SHARE = 0.4
-"""The share of those seeds that aim a second deploy at an unfinished rollout."""
-STALL_SHARE = 0.2
-"""The share of seeds that end with link stalls and another power cut."""
-PAUSES = ((0.1, 3.0), (3.0, 12.0), (12.0, 30.0))
-"""Ranges of seconds between two steps, so that some overlap and others find a settled fleet."""
 CHECK_INTERVAL = 5.0
 STALL_REPORT_SECONDS = 100.0
 """Time for a rollout to start, and to be reported after its deadline."""
 SETTLE_TIMEOUT = 400.0
 """Seconds; more than the longest back-off, and the wait for a neighbour after a power cut."""
+LAST_POWER_CUT_SECONDS = 4.0
+BEYOND_A_DEPLOY = {Cause.NO_DATA, Cause.DATA_ELSEWHERE, Cause.NO_QUORUM}
+"""These need `edgectl volumes` or new hardware."""
 
 
 @dataclass(frozen=True)
@@ -54,157 +48,213 @@ class CombinedResult:
     has_converged: bool
     """False also if a request was infeasible, and the fleet rightly reported that."""
     lines: tuple[TraceEntry, ...]
+    counts: dict[str, int]
+    """The operator's rescues, and the exemptions that the oracle has applied."""
+    script: Script
+    """Repeats the run."""
 
 
 class CombinedRun:
     """One simulation with its operator, faults and oracle."""
 
-    def __init__(self, seed: int, site_share: float) -> None:
-        self._rng = Random(f"{seed} combined")
-        has_shops = Random(f"{seed} shops").random() < site_share
-        sites = self._rng.choice(SHOP_FLEETS if has_shops else FLEETS)
-        devices = fleet.device_specs(sites)
-        labels = {each.name: {"role": self._rng.choice(manifests.ROLES)} for each in devices}
-        scenario = Scenario(seed=seed, sites=sites, labels=labels, deployments={}, duration=0.0)
-        self.simulation = Simulation(scenario)
+    def __init__(self, script: Script) -> None:
+        labels = {name: {"role": role} for name, role in script.roles.items()}
+        self.simulation = Simulation(
+            Scenario(
+                seed=script.seed, sites=script.sites, labels=labels, deployments={}, duration=0.0
+            )
+        )
         self.facts = Facts(self.simulation)
-        self.operator = (SiteOperator if has_shops else RandomOperator)(self.facts)
-        self._incidents = Incidents(self.facts)
+        self.operator = Operator(self.facts)
+        self.features: set[str] = set()
+        self.script = replace(script, steps=())
+        """Has the steps so far."""
         self._regressions = RegressionMonitor(self.facts)
-        self._features: set[str] = set()
+        self._downtime = DowntimeMonitor(self.facts)
         self._violations: list[str] = []
+        self._active_faults = 0
+        self._gaps: list[Gap] = []
+        self._unexplained: list[str] = []
+        self.simulation.environment.check_start = self._check_start
+        self.simulation.environment.on_event = self._on_event
 
-    def play(self) -> CombinedResult:
-        with edgectl.workstation(self.simulation, self._on_accepted):
-            try:
-                self._play_steps()
-                gaps, unexplained = self._settle()
-                if not unexplained:
-                    gaps, unexplained = self._resume_stalled_rollouts(gaps)
-                if gaps and not unexplained:
-                    self.operator.retry(gaps)
-                    gaps, unexplained = self._settle()
-                if not unexplained:
-                    victim = self._incidents.force_failover()
-                    if not gaps:
-                        self._check_takeover(victim)
-                    gaps, unexplained = self._settle()
-                if not unexplained and self._play_stalls():
-                    self._incidents.force_failover()
-                    gaps, unexplained = self._settle()
-            finally:
-                for process in self.operator.processes:
-                    process.kill()
-        for gap in gaps:
-            self.simulation.log("gap", "", f"{gap}: {', '.join(sorted(gap.causes)) or 'feasible'}")
-        violations = (*self.operator.violations, *self._regressions.violations, *unexplained)
-        violations += (*self._violations, *site_rules.find_violations(self.facts))
+    def perform(self, step: Step) -> None:
+        """Wait for a step's time, unless that has passed, and start the step."""
+        if step.at > self.facts.now:
+            self.simulation.run(step.at)
+        earlier = (each for each in self.script.steps if not isinstance(each, Wait))
+        self.script = replace(self.script, steps=(*earlier, replace(step, at=self.facts.now)))
+        match step:
+            case Command():
+                self.operator.execute(step)
+            case Fault():
+                self._start_fault(step)
+            case Loss():
+                self._lose_device(step)
+
+    def finish(self) -> CombinedResult:
+        self._settle()
+        for phase in (self._resume_stalled_rollouts, self._retry, self._cut_power, self._correct):
+            if not self._unexplained:
+                phase()
+        facts = self.facts
+        problems = (
+            *(f"{Rule.SAFETY}: {each}" for each in runner.check_safety(self.simulation)),
+            *succession.find_double_runs(facts),
+            *self._violations,
+            *self.operator.violations,
+            *self._downtime.violations.values(),
+            *self._unexplained,
+            *self._regressions.violations,
+            *site_rules.find_violations(facts),
+        )
+        counts = {f"rescues by {name}": count for name, count in self.operator.rescues.items()}
         return CombinedResult(
-            problems=(*runner.check_safety(self.simulation), *violations),
-            features=frozenset(self._features | self.operator.features | self._incidents.features),
-            has_converged=not gaps,
+            problems=worst_first(problems),
+            features=frozenset(self.features),
+            has_converged=not self._gaps,
             lines=tuple(self.simulation.trace.lines),
+            counts=counts | {f"with the exemption {each}": 1 for each in sorted(facts.exemptions)},
+            script=self.script,
         )
 
-    def _on_accepted(self, document: Document) -> None:
+    def on_accepted(self, document: Document) -> None:
         self.facts.record(document)
         edgectl.current_process().documents.append(document)
         if isinstance(document, Deployment):
-            self._features.update(manifests.features(document))
+            self.features.update(manifests.features(document))
             running = (each for each in self.facts.runs(document.name) if each.is_running)
             if any(is_superseded(each.version, document) for each in running):
-                self._features.add("superseded")
+                self.features.add("superseded")
 
-    def _play_steps(self) -> None:
-        rng = self._rng
-        self.simulation.run(DEPLOY_TIME)
-        for name in rng.choice([["shop"], ["shop"], ["shop", "till"]]):
-            self.operator.create_deployment(name)
-        self._advance(8.0)
-        steps = [self.operator.run_random_command] * rng.randint(2, 5)
-        steps += [self._incidents.start_random_fault] * rng.randint(1, 3)
-        rng.shuffle(steps)
-        extra = Random(f"{self.simulation.scenario.seed} second deploy")
-        if isinstance(self.operator, SiteOperator) and extra.random() < SECOND_DEPLOY_SHARE:
-            steps.insert(extra.randrange(len(steps)), self.operator.deploy_twice)
-        for step in steps:
-            self._advance(rng.uniform(*rng.choice(PAUSES)))
-            step()
+    def _check_start(self, run: ContainerRun) -> None:
+        self.simulation.injector.data_monitor.check_start(run)
+        self._violations += succession.find_downgrades(self.facts, run)
 
-    def _check_takeover(self, victim: str) -> None:
-        """Require that a replica with a standby container moves before its device is back.
+    def _on_event(self, device: str, event: Event) -> None:
+        if event.kind in {"bad", "proved", "went back"}:
+            self.simulation.nodes[device].log(event.kind, event.text, event.subject)
 
-        One is enough, because replicas may compete for the room on a standby device.
-        """
+    def _start_fault(self, step: Fault) -> None:
         facts = self.facts
-        neighbours = (node for name, node in self.simulation.nodes.items() if name != victim)
-        containers = (each for node in neighbours for each in node.containers.created.values())
-        prepared = {each.slot for each in containers if each.state == "created"}
-        lost = [each for each in facts.running() if each.node == victim]
-        expected = [e.slot for e in lost if e.slot in prepared and self._can_move_at_once(e)]
-        earlier_runs = len(self.simulation.container_runs)
-        self._advance(FAILOVER_SECONDS / 2)
-        recent = (e for e in self.simulation.trace.lines if e.at > facts.now - FAILOVER_SECONDS / 2)
-        is_detected = any(each.kind == "dead" for each in recent)  # a past stall delays that
-        self._advance(FAILOVER_SECONDS / 2)
-        started = {each.slot for each in self.simulation.container_runs[earlier_runs:]}
-        if is_detected and expected and started.isdisjoint(each.slot for each in lost):
-            self._violations.append(f"no takeover: {expected[0]} waited for {victim}")
+        kernel = self.simulation.kernel
+        until = facts.now + step.seconds
+        details = {name: getattr(step, name) for name in ("kind", "node", "pairs", "value", "text")}
+        fault = SimFault(at=facts.now, until=None if step.awaits_recovery else until, **details)
+        hosts = {fault.node, *(host for pair in fault.pairs for host in pair)}
 
-    def _can_move_at_once(self, run: ContainerRun) -> bool:
-        workload = self.facts.workload(run)
-        is_grouped = self.facts.revisions[deployment_of(run.slot), run.version].together
-        has_needs = workload.needs or workload.site_needs
-        return workload.failover == "available" and not (is_grouped or has_needs or workload.run)
+        def extend(end: float) -> None:
+            for name in hosts & facts.devices.keys() or facts.devices:
+                facts.mark_disturbed(name, end)
+            kernel.at(end, end_if_recovered)
 
-    def _play_stalls(self) -> bool:
-        """Return whether this seed has stalls."""
-        rng = Random(f"{self.simulation.scenario.seed} stalls")
-        in_use = [each.node for each in self.facts.running()]
-        if not in_use or rng.random() >= STALL_SHARE:
-            return False
-        node = rng.choice(in_use)
-        for _ in range(rng.randint(1, 3)):
-            self._incidents.stall_link(node, rng.uniform(*faults.STALL_SECONDS))
-            self._advance(rng.uniform(*faults.STALL_GAP_SECONDS))
-        return True
+        def end_if_recovered() -> None:
+            if step.awaits_recovery and self._downtime.is_recovering:
+                extend(facts.now + 1.0)
+                return
+            self._active_faults -= 1
+            if step.awaits_recovery:
+                self.simulation.injector.end_fault(fault)
 
-    def _advance(self, seconds: float) -> None:
-        self.simulation.run(self.facts.now + seconds)
+        self._active_faults += 1
+        self.simulation.injector.schedule_fault(fault)
+        extend(until)
 
-    def _resume_stalled_rollouts(self, gaps: list[Gap]) -> tuple[list[Gap], list[str]]:
+    def _lose_device(self, loss: Loss) -> None:
+        self.facts.lost.add(loss.node)
+        self.simulation.nodes[loss.node].destroy()
+        self._start_fault(Fault(kind="kill", node=loss.node, seconds=loss.seconds))
+        revoke = Command(line=f"node revoke {loss.node} --yes")
+        self.simulation.kernel.after(loss.seconds, partial(self.operator.execute, revoke))
+
+    def _resume_stalled_rollouts(self) -> None:
         """Report the rollouts that stall again without a fault, before a retry replaces them."""
-        stalled = diagnosis.stalled_rollouts(gaps)
+        stalled = diagnosis.stalled_rollouts(self._gaps)
         if not stalled:
-            return gaps, []
+            return
         for name in stalled:
-            self.operator.resume_rollout(name)
-        gaps, unexplained = self._settle()
-        again = diagnosis.stalled_rollouts(each for each in gaps if each.subject in stalled)
-        return gaps, [*unexplained, *(f"deadlock: {each}" for each in again.values())]
+            self.operator.rescue(f"rollout resume {name}")
+        self._settle()
+        again = diagnosis.stalled_rollouts(each for each in self._gaps if each.subject in stalled)
+        self._unexplained += [f"{Rule.DEADLOCK}: {each}" for each in again.values()]
 
-    def _settle(self) -> tuple[list[Gap], list[str]]:
-        """Run until two checks in a row pass. Return the gaps, and the violations among them."""
-        self.simulation.run(max(self.facts.now, self._incidents.ends_at) + CHECK_INTERVAL)
-        rollouts = (each.rollout for each in self.facts.newest.values() if each.rollout)
+    def _retry(self) -> None:
+        before = self.operator.rescues.total()
+        self.operator.retry(self._gaps)
+        if self.operator.rescues.total() > before:
+            self._settle()
+
+    def _cut_power(self) -> None:
+        """Cut the power of a device with a service until its neighbours have taken over."""
+        in_use = sorted(each.node for each in self.facts.running() if each.attempt is None)
+        if in_use and self.script.ends_with_power_cut:
+            victim = self.simulation.kernel.seeded_rng("last power cut").choice(in_use)
+            seconds = LAST_POWER_CUT_SECONDS
+            self._start_fault(
+                Fault(kind="kill", node=victim, seconds=seconds, awaits_recovery=True)
+            )
+            self._settle()
+
+    def _correct(self) -> None:
+        """Require that a manifest without obstacles converges, whatever has happened before."""
+        if not self._gaps:
+            return
+        self.operator.correct(sorted({deployment_of(each.subject) for each in self._gaps}))
+        self._settle(is_corrected=True)
+
+    def _settle(self, *, is_corrected: bool = False) -> None:
+        """Run until the faults have ended, and two checks in a row pass."""
+        facts = self.facts
+        while self._active_faults or not all(
+            node.is_on or name in facts.lost for name, node in self.simulation.nodes.items()
+        ):
+            self.simulation.run_for(1.0)
+        rollouts = (each.rollout for each in facts.newest.values() if each.rollout)
         timeouts = (each.progress_deadline + STALL_REPORT_SECONDS for each in rollouts)
-        deadline = self.facts.now + max([SETTLE_TIMEOUT, *timeouts])
+        deadline = facts.now + max([SETTLE_TIMEOUT, *timeouts])
         has_passed = False
         while True:
-            self.operator.continue_rollouts()
-            self._advance(CHECK_INTERVAL)
-            gaps = convergence.find_gaps(self.facts)
-            is_late = self.facts.now > deadline
+            self.simulation.run_for(CHECK_INTERVAL)
+            gaps = convergence.find_gaps(facts)
+            if is_corrected:
+                gaps = [e if e.causes & BEYOND_A_DEPLOY else e.without_causes() for e in gaps]
+            is_late = facts.now > deadline
             is_infeasible = gaps and all(each.causes for each in gaps)
             problems = diagnosis.current_problems() if is_infeasible or is_late else ()
-            unexplained = list(diagnosis.find_unexplained(gaps, problems))
-            is_settled = has_passed and not unexplained and not self.operator.is_waiting
-            if is_settled or is_late:
-                for each in problems:
-                    self.simulation.log("problem", "ctl", f"{each.kind.title}: {each.summary}")
-                return gaps, unexplained
-            has_passed = not unexplained
+            self._unexplained = list(diagnosis.find_unexplained(gaps, problems))
+            if is_late or (has_passed and not self._unexplained and not self.operator.is_waiting):
+                break
+            has_passed = not self._unexplained
+            self.operator.continue_rollouts()
+        for each in problems:
+            self.simulation.log("problem", "ctl", f"{each.kind.title}: {each.summary}")
+        self._record_gaps(gaps)
+
+    def _record_gaps(self, gaps: list[Gap]) -> None:
+        facts = self.facts
+        self._gaps = gaps
+        for gap in gaps:
+            names = sorted(each.name for each in gap.causes)
+            facts.exemptions.update(names)
+            self.simulation.log("gap", "", f"{gap}: {', '.join(names) or 'feasible'}")
+        finished = facts.newest.keys() - {deployment_of(each.subject) for each in gaps}
+        facts.converged |= {(name, facts.newest[name].version) for name in finished}
 
 
-def play(seed: int, site_share: float = SITE_SHARE) -> CombinedResult:
-    return CombinedRun(seed, site_share).play()
+@contextmanager
+def started(script: Script) -> Iterator[CombinedRun]:
+    """Yield a run that has begun all steps of a script, and can take more."""
+    run = CombinedRun(script)
+    with edgectl.workstation(run.simulation, run.on_accepted):
+        try:
+            for step in (Wait(at=DEPLOY_TIME), *script.steps):
+                run.perform(step)
+            yield run
+        finally:
+            for process in run.operator.processes:
+                process.kill()
+
+
+def play(script: Script) -> CombinedResult:
+    with started(script) as run:
+        return run.finish()

@@ -1,23 +1,22 @@
 """An operator of applications that run at every site."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
-from edge.documents import Deployment
-from tests.sim.combined import effects
-from tests.sim.combined.edgectl import Process
-from tests.sim.combined.facts import Facts, value_name
+from tests.sim.combined.facts import value_name
 from tests.sim.combined.manifests import Table
-from tests.sim.combined.operator import TIMEOUT, RandomOperator
+from tests.sim.combined.operator import TIMEOUT
+from tests.sim.combined.random_operator import RandomOperator
+from tests.sim.combined.scenario import CombinedRun
+from tests.sim.combined.script import Command
 from tests.sim.combined.site_manifests import SPLIT_SECRETS, SiteManifestGenerator
 
 
 class SiteOperator(RandomOperator):
     """Also scales at each site, and sets and generates secrets for sites and devices."""
 
-    def __init__(self, facts: Facts) -> None:
-        super().__init__(facts)
-        self._generator = SiteManifestGenerator(self._rng, list(facts.devices.values()))
+    def __init__(self, run: CombinedRun) -> None:
+        super().__init__(run)
+        self._generator = SiteManifestGenerator(self._rng, list(run.facts.devices.values()))
 
     def deploy_twice(self) -> None:
         """Start a rollout at one site, and supersede it with one that starts at another."""
@@ -37,8 +36,6 @@ class SiteOperator(RandomOperator):
         for secret in table.get("secret", ()):
             self._provide_values(table["name"], secret)
         super()._deploy(feature, table)
-        if "sites" in table and self.processes[-1].documents:
-            self.features.add("default-sites")
 
     def _provide_values(self, name: str, secret: str) -> None:
         """Set or generate the missing values. Sometimes one site or device is forgotten."""
@@ -69,33 +66,21 @@ class SiteOperator(RandomOperator):
         }
 
     def _generate(self, name: str, secret: str, targets: list[str]) -> None:
-        def check(_: Process) -> Iterator[str]:
-            for target, each in self._value_names(name, secret).items():
-                if {target, "*"} & {*targets} and not self._facts.secrets[each]:
-                    yield f"{each} has no value"
-
         options = " ".join(f"--{SPLIT_SECRETS[secret]} {each}" for each in targets)
-        self._run("secret-generate", f"secret generate {name}/{secret} {options} --yes", check)
+        self._run("secret-generate", f"secret generate {name}/{secret} {options} --yes")
 
     def _set_values(self, name: str, secret: str, targets: list[str]) -> None:
         names = self._value_names(name, secret)
-        folder = Path(f"values-{len(self.processes)}")
-        folder.mkdir()
-        indexes = {}
+        folder = Path(f"values-{len(self._combined.operator.processes)}")
+        files = {}
         for target in targets:
             values = self._facts.secret_values[names[target]]
-            indexes[names[target]] = len(values)
-            values.append(f"value {len(values)} of {names[target]}".encode())
-            (folder / target).write_bytes(values[-1])
-
-        def check(process: Process) -> Iterator[str]:
-            for each, index in indexes.items():
-                yield from effects.check_rotated(self._facts, each, index, process.began_at)
-
+            files[str(folder / target)] = f"value {len(values)} of {names[target]}"
         source = f"--from-folder {folder}"
         if len(targets) == 1:
             source = f"--{SPLIT_SECRETS[secret]} {targets[0]} --from-file {folder / targets[0]}"
-        self._run("secret-set-each", f"secret set {name}/{secret} {source} --yes {TIMEOUT}", check)
+        line = f"secret set {name}/{secret} {source} --yes {TIMEOUT}"
+        self._perform(Command(line=line, files=files), "secret-set-each")
 
     def _scale(self, name: str) -> None:
         newest = self._facts.newest[name]
@@ -105,14 +90,4 @@ class SiteOperator(RandomOperator):
             return
         workload = self._rng.choice(scalable)
         count = self._rng.randint(1, 3)
-
-        def is_requested(revision: Deployment) -> bool:
-            scaled = revision.workloads_by_name[workload]
-            # After a rollback, the command changes the rollback target.
-            bases = (newest, self._facts.fallback(newest) or newest)
-            kinds = {e.every for base in bases for e in base.workloads if e.name == workload}
-            replicas = (scaled.replicas or 1) if scaled.every == "site" else scaled.replicas
-            return scaled.every in kinds and replicas == count
-
-        target = f"{name}/{workload}"
-        self._revise("site-scale", f"scale {target} {count}", target, is_requested)
+        self._revise("site-scale", f"scale {name}/{workload} {count}")

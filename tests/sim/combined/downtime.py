@@ -1,0 +1,248 @@
+"""Bounds the time for which a replica that has served is down, also while a fault lasts.
+
+The clock of an outage starts again whenever a documented limit applies.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import combinations
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import deployment_of, workload_of
+from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
+from edge.sim.network import BROKER
+from tests.sim.combined import convergence
+from tests.sim.combined.convergence import Cause
+from tests.sim.combined.facts import Facts, is_within_hours, signed_at
+from tests.sim.combined.failures import Limit, Rule
+from tests.sim.combined.succession import is_same_replica
+
+POLL_INTERVAL = 0.5
+TAKEOVER_SECONDS = 12.0
+"""To detect a failure after a stall, wait in an even split, and start a container."""
+CHANGE_SECONDS = IMAGE_PULL_SECONDS[1] + SLOW_STOP_SECONDS[1]
+"""The additional time for a replica that is being updated or moved."""
+RECENT_SECONDS = 30.0
+"""A change that is this much older than an outage may have caused it."""
+LASTING_SECONDS = 120.0
+BOOT_WAIT_SECONDS = 300.0
+VOTER_WAIT_SECONDS = 62.0
+
+
+@dataclass
+class _Replica:
+    run: ContainerRun
+    """The container that served last."""
+    served_at: float
+    excused_at: float
+
+
+@dataclass(frozen=True)
+class _Request:
+    """A replica as one revision asks for it."""
+
+    revision: Deployment
+    slot: str
+    workload: Workload
+
+    @property
+    def group(self) -> list[Workload]:
+        return convergence.placement_group(self.revision, self.workload)
+
+
+class DowntimeMonitor:
+    def __init__(self, facts: Facts) -> None:
+        self.violations: dict[tuple[str, float], str] = {}
+        """By replica and start of the outage."""
+        self._facts = facts
+        self._replicas: dict[str, _Replica] = {}
+        self._silent: set[str] = set()
+        self._heard_at: dict[str, float] = {}
+        self._polled_at = 0.0
+        self._poll()
+
+    @property
+    def is_recovering(self) -> bool:
+        """Return whether a replica is down without an excuse, and may still come back."""
+        waits = (self._polled_at - each.excused_at for each in self._replicas.values())
+        return any(0 < each <= LASTING_SECONDS for each in waits)
+
+    def _poll(self) -> None:
+        facts = self._facts
+        self._polled_at = facts.now
+        isolated = set(filter(self._is_isolated, facts.devices))
+        self._silent = isolated | {name for name in facts.devices if not self._has_daemon(name)}
+        self._heard_at |= dict.fromkeys(facts.devices.keys() - self._silent, facts.now)
+        services = (e for e in facts.running() if e.attempt is None and e.node not in isolated)
+        serving = list(filter(facts.was_ready, services))
+        for run in serving:
+            self._replicas[run.slot] = _Replica(run, facts.now, facts.now)
+        for replica in [each for each in self._replicas.values() if each.served_at < facts.now]:
+            run = replica.run
+            has_successor = any(is_same_replica(facts, run, e.slot, e.workload) for e in serving)
+            if has_successor or not (requests := self._find_requests(replica)):
+                del self._replicas[run.slot]
+            else:
+                self._check_outage(replica, requests)
+        facts.simulation.kernel.after(POLL_INTERVAL, self._poll)
+
+    def _has_daemon(self, name: str) -> bool:
+        daemon = self._facts.simulation.nodes[name].daemon
+        return daemon is not None and daemon.frozen_until <= self._facts.now
+
+    def _is_isolated(self, name: str) -> bool:
+        cuts = self._facts.simulation.network.cuts
+        hosts = {BROKER, *self._facts.site_of(name)} - {name}
+        return len(hosts) > 1 and all((name, e) in cuts and (e, name) in cuts for e in hosts)
+
+    def _find_requests(self, replica: _Replica) -> list[_Request]:
+        """Return the replica in each revision that may govern it; nothing if one has dropped it."""
+        facts = self._facts
+        run = replica.run
+        name = deployment_of(run.slot)
+        since = replica.served_at - RECENT_SECONDS
+        if name not in facts.newest or facts.deleted_at.get(name, 0) > signed_at(
+            facts.revision(run)
+        ):
+            return []
+        recent = [
+            e for e in facts.history(name) if signed_at(e) > since and e.version > run.started_in
+        ]
+        revisions = [facts.revision(run), *recent, facts.newest[name]]
+        requests = []
+        for revision in {e.version: e for e in map(self._in_force, revisions)}.values():
+            same = [each for each in facts.slots(revision) if is_same_replica(facts, run, *each)]
+            if not same or same[0][1].run:
+                return []
+            requests.append(_Request(revision, *same[0]))
+        return requests
+
+    def _in_force(self, revision: Deployment) -> Deployment:
+        fallback = self._facts.fallback(revision)
+        return fallback if fallback and self._facts.is_rolled_back(revision) else revision
+
+    def _check_outage(self, replica: _Replica, requests: list[_Request]) -> None:
+        facts = self._facts
+        allowed = max(map(_failover_seconds, requests))
+        if self._is_updating(replica) or self._is_moving(replica):
+            allowed += CHANGE_SECONDS
+        excuses = (excuse for each in requests for excuse in self._find_excuses(replica, each))
+        if excuse := next(excuses, None):
+            if facts.now - replica.served_at > allowed:
+                facts.exemptions.add(excuse.name)
+            replica.excused_at = facts.now
+            return
+        seconds = facts.now - replica.excused_at
+        if seconds > allowed:
+            rule = Rule.LASTING_OUTAGE if seconds > LASTING_SECONDS else Rule.DOWNTIME
+            self.violations[replica.run.slot, replica.excused_at] = (
+                f"{rule}: {replica.run.slot}, last on {replica.run.node}, was down for"
+                f" {seconds:.0f} s from {replica.excused_at:.1f} s; {allowed:.0f} s are allowed"
+            )
+
+    def _is_updating(self, replica: _Replica) -> bool:
+        newest = self._facts.newest[deployment_of(replica.run.slot)]
+        is_recent = signed_at(newest) > replica.served_at - RECENT_SECONDS
+        return is_recent or replica.run.was_stopped
+
+    def _is_moving(self, replica: _Replica) -> bool:
+        facts = self._facts
+        run = replica.run
+        subjects = (run.node, deployment_of(run.slot))
+        is_asked = any(
+            facts.move_asked_at.get(e, 0.0) > run.began_at - RECENT_SECONDS
+            for e in subjects
+            if e in facts.move_asked_at
+        )
+        allowed = (facts.allowed_devices(e.slot, e.workload) for e in self._find_requests(replica))
+        return is_asked or any(run.node not in each for each in allowed)
+
+    def _find_excuses(self, replica: _Replica, request: _Request) -> Iterator[Limit | Cause]:
+        facts = self._facts
+        site = facts.site_of(replica.run.node)
+        alive = site - self._silent
+        workload = request.workload
+        times = (facts.now + facts.simulation.nodes[each].clock_offset for each in site)
+        if not all(is_within_hours(workload, each) for each in times):
+            yield Cause.OUTSIDE_HOURS
+        if not self._are_healthy(alive):
+            yield Limit.NOT_DEAD
+        if 2 * len(alive) < len(site) + (workload.failover == "strict"):
+            yield Limit.NO_MAJORITY
+        if replica.run.node not in alive:
+            yield from self._takeover_limits(replica, request, alive)
+        if workload.failover == "strict" and self._has_booted_apart(site, VOTER_WAIT_SECONDS):
+            yield Limit.BOOT_WAIT
+        disturbed = facts.disturbed_since(facts.now)
+        if disturbed and replica.run.was_stopped and self._is_moving(replica):
+            yield Limit.MOVING
+        if self._awaits_dependency(request, alive):
+            yield Limit.DEPENDENCY
+        yield from convergence.find_causes(facts, request.revision, request.slot, workload)
+
+    def _are_healthy(self, devices: set[str]) -> bool:
+        simulation = self._facts.simulation
+        network = simulation.network
+        is_linked = all(network.is_connected(*pair) for pair in combinations(devices, 2))
+        has_room = not any(simulation.nodes[each].disk.is_full for each in devices)
+        return is_linked and has_room and not network.link_quality.loss
+
+    def _takeover_limits(
+        self, replica: _Replica, request: _Request, alive: set[str]
+    ) -> Iterator[Limit]:
+        facts = self._facts
+        run = replica.run
+        if request.workload.failover == "none" or "@" in request.slot:
+            yield Limit.NO_FAILOVER
+        suitable = convergence.suitable_devices(facts, request.revision, request.slot)
+        standbys = alive & suitable
+        if not standbys:
+            yield Limit.NO_STANDBY
+        if any(each.replicate for each in request.group):
+            if not any(self._has_copy(each, request, replica.served_at) for each in standbys):
+                yield Limit.NO_COPY
+            return
+        has_state = any(each.volumes or each.run for each in request.group)
+        if has_state and self._has_booted_apart({run.node, *standbys}, BOOT_WAIT_SECONDS):
+            yield Limit.BOOT_WAIT
+
+    def _has_copy(self, device: str, request: _Request, served_at: float) -> bool:
+        facts = self._facts
+        storage = facts.simulation.nodes[device].storage
+        names = {volume.source for each in request.group for volume in each.volumes}
+        max_lag = min(each.replicate.max_lag for each in request.group if each.replicate)
+        return any(
+            each.snapshot.unit.deployment == request.revision.name and names <= each.files.keys()
+            for each in storage.copies.values()
+            if each.snapshot and served_at - each.taken_at < max_lag
+        )
+
+    def _has_booted_apart(self, devices: set[str], seconds: float) -> bool:
+        """Return whether the working devices have all booted recently, without the others."""
+        facts = self._facts
+        missing = [self._heard_at.get(each, 0.0) for each in devices & self._silent]
+        boots = [facts.off_at.get(each, 0.0) for each in devices - self._silent]
+        if not (missing and boots):
+            return False
+        return min(boots) + TAKEOVER_SECONDS > min(missing) and facts.now < max(boots) + seconds
+
+    def _awaits_dependency(self, request: _Request, alive: set[str]) -> bool:
+        """Return whether a needed job is unfinished, or a needed service is down."""
+        facts = self._facts
+        runs = [each for each in facts.runs(request.revision.name) if each.node in alive]
+        for name in {*request.workload.needs, *request.workload.site_needs}:
+            own = [each for each in runs if workload_of(each.slot) == name]
+            if request.revision.workloads_by_name[name].run:
+                is_ready = bool(own) and own[-1].exit_code == 0
+            else:
+                is_ready = any(each.is_running and facts.was_ready(each) for each in own)
+            if not is_ready:
+                return True
+        return False
+
+
+def _failover_seconds(request: _Request) -> float:
+    waits = (each.replicate.failover_after for each in request.group if each.replicate)
+    lease = request.workload.lease if request.workload.failover == "strict" else 0.0
+    return TAKEOVER_SECONDS + lease + max(waits, default=0.0)

@@ -1,0 +1,107 @@
+"""Follows a replica across renames and other edits, and checks what must hold between its runs.
+
+The manifests name each program in a variable, which a rename keeps and Tutti does not interpret.
+"""
+
+from collections.abc import Iterator
+from itertools import combinations
+
+from edge.model import Workload
+from edge.names import deployment_of, parts_of, workload_of
+from edge.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
+from edge.sim.results import invariants
+from tests.sim.combined.facts import Facts
+from tests.sim.combined.failures import Limit, Rule
+
+PROGRAM_VARIABLE = "PROGRAM"
+
+
+def program(workload: Workload) -> str:
+    return workload.env.get(PROGRAM_VARIABLE, workload.name)
+
+
+def is_same_replica(facts: Facts, run: ContainerRun, slot: str, workload: Workload) -> bool:
+    """Return whether a replica ID stands for the replica that a container ran."""
+    if run.slot == slot:
+        return True
+    if deployment_of(run.slot) != deployment_of(slot):
+        return False
+    if program(facts.workload(run)) != program(workload):
+        return False
+    _, separator, suffix = parts_of(slot)
+    if parts_of(run.slot)[1] == separator:
+        return parts_of(run.slot)[2] == suffix
+    is_local = suffix.partition(".")[0] in {run.node, facts.devices[run.node].site}
+    return _number(run.slot) == _number(slot) and (separator == "." or is_local)
+
+
+def _number(slot: str) -> str:
+    return slot.partition(".")[2] or "1"
+
+
+def find_double_runs(facts: Facts) -> Iterator[str]:
+    """Yield the overlaps of a ``strict`` container with one of another ID or failover mode."""
+    for first, second in combinations(facts.simulation.container_runs, 2):
+        if not (first.is_strict or second.is_strict):
+            continue
+        if first.is_strict and second.is_strict and first.slot == second.slot:
+            continue  # `check_safety` reports it
+        overlap = invariants.find_overlap(first, second, facts.now)
+        if overlap is None or not _are_copies(facts, first, second):
+            continue
+        if _is_becoming_strict(facts, overlap):
+            facts.exemptions.add(Limit.BECOMING_STRICT.name)
+        elif not _has_just_resumed(overlap):
+            period = f"for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
+            yield f"{Rule.TWO_COPIES}: {_describe(first)} and {_describe(second)}, {period}"
+
+
+def _are_copies(facts: Facts, first: ContainerRun, second: ContainerRun) -> bool:
+    pairs = ((first, second), (second, first))
+    if not all(is_same_replica(facts, a, b.slot, facts.workload(b)) for a, b in pairs):
+        return False
+    # A name may be reused for another program, which may then run beside a `strict` one.
+    return program(facts.workload(first)) == program(facts.workload(second))
+
+
+def _has_just_resumed(overlap: invariants.SplitBrain) -> bool:
+    """Return whether the older copy only ran from a resume until the guard's next check."""
+    ended_at = overlap.first.ended_at or float("inf")
+    grace = invariants.FENCED_AFTER_RESUME_SECONDS
+    return any(at <= overlap.at and ended_at <= at + grace for _, at in overlap.first.sleeps)
+
+
+def _is_becoming_strict(facts: Facts, overlap: invariants.SplitBrain) -> bool:
+    """Return whether an ``available`` copy, which no lease stops, only outlasted a fault."""
+    other, strict = sorted((overlap.first, overlap.second), key=lambda each: each.is_strict)
+    if other.is_strict or other.node == strict.node:
+        return False
+    is_leaving_strict = other is overlap.second and other.started_in > strict.started_in
+    if is_leaving_strict or facts.workload(other).failover != "available":
+        return False
+    end = min(each.ended_at or facts.now for each in (other, strict))
+    return bool(
+        {other.node, strict.node} & facts.disturbed_between(end - SLOW_STOP_SECONDS[1], end)
+    )
+
+
+def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
+    """Check a starting container. Only a reported rollback gives it a later revision's data."""
+    workload = facts.workload(run)
+    writes = facts.simulation.oracle.writes
+    for volume, mounted in facts.simulation.nodes[run.node].mounted_volumes(run).items():
+        writers = (writes[row].run for row in reversed(mounted.files.rows))
+        last = next((e for e in writers if is_same_replica(facts, e, run.slot, workload)), None)
+        if last is None or last.started_in <= run.started_in:
+            continue
+        own = facts.revision(run).workloads_by_name[workload_of(run.slot)]
+        later = [e for e in facts.history(volume.deployment) if e.version >= last.started_in]
+        is_rollback = any(e.fallback == run.started_in and facts.has_failed(e) for e in later)
+        if not is_rollback and not facts.has_content(last, own):
+            opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
+            yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
+
+
+def _describe(run: ContainerRun) -> str:
+    assert run.workload is not None
+    return f"{run.slot} (revision {run.started_in}, {run.workload.failover}) on {run.node}"

@@ -1,0 +1,124 @@
+"""The changes that the enumeration makes to a settled site with three devices."""
+
+from dataclasses import dataclass
+
+from edge.sim.device.runtime import FAULT_VARIABLE
+from tests.sim.combined.manifests import Table
+from tests.sim.combined.operator import TIMEOUT, deploy_command
+from tests.sim.combined.script import Command
+from tests.sim.combined.succession import PROGRAM_VARIABLE
+
+
+@dataclass(frozen=True)
+class Transition:
+    before: tuple[Command, ...]
+    """Each of these ends before the next one starts."""
+    change: tuple[Command, ...]
+    """``at`` counts from the first one. ``{owner}`` and ``{standby}`` stand for devices."""
+
+
+def service(program: str = "db", build: int = 1, fault: str = "") -> Table:
+    env = {PROGRAM_VARIABLE: program, "BUILD": str(build)}
+    return {
+        "image": f"registry.example/app:{build}",
+        "env": env | ({FAULT_VARIABLE: fault} if fault else {}),
+        "health": {"tcp": ":80", "every": "2s"},
+    }
+
+
+def deploy(*settings: Table, **workloads: Table) -> Command:
+    table = {"name": "shop", "workload": workloads}
+    for each in settings:
+        table |= each
+    return deploy_command(table)
+
+
+def set_secret(value: str) -> Command:
+    line = f"secret set shop/token --from-file secret --yes {TIMEOUT}"
+    return Command(line=line, files={"secret": value})
+
+
+def _change(before: Command, *change: Command) -> Transition:
+    return Transition((before,), change)
+
+
+def _revise(line: str) -> Command:
+    return Command(line=f"{line} --yes {TIMEOUT}")
+
+
+OLD = service()
+NEW = service(build=2)
+BROKEN = service(build=2, fault="unhealthy")
+WEB = service("web")
+JOB = {key: service("job")[key] for key in ("image", "env")} | {"run": {"retries": 1}}
+STRICT = {"failover": "strict"}
+PINNED = {"failover": "none"}
+PER_SITE = {"every": "site"}
+SECRET = {"secrets": {"token": "$TOKEN"}}
+VOLUME = {"volumes": ["data:/data"]}
+DATA = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
+DATABASE = OLD | STRICT | DATA
+GROUP = {"together": True}
+QUICK = {"healthy_for": "3s", "progress_deadline": "60s"}
+ROLLING = {"rollout": QUICK}
+CANARY = {"rollout": QUICK | {"strategy": "canary", "healthy_for": "12s"}}
+"""Its bake time includes a sync."""
+BLUE_GREEN = {"rollout": QUICK | {"strategy": "blue-green", "keep_for": "3s"}}
+DRAIN = Command(line=f"node drain {{owner}} --wait {TIMEOUT}")
+MOVE = Command(line=f"move shop/db.1 --to {{standby}} {TIMEOUT}")
+
+TRANSITIONS = {
+    "update": _change(deploy(db=OLD), deploy(ROLLING, db=NEW)),
+    "update-canary-data": _change(deploy(db=DATABASE), deploy(CANARY, db=DATABASE | NEW)),
+    "update-blue-green": _change(
+        deploy(db=OLD), deploy(BLUE_GREEN, db=NEW), Command(at=11.0, line="rollout promote shop")
+    ),
+    "update-needs": _change(
+        deploy(db=OLD | PER_SITE, web=WEB | {"needs": ["db"]}),
+        deploy(ROLLING, db=NEW | PER_SITE, web=service("web", 2) | {"needs": ["db"]}),
+    ),
+    "rename": _change(deploy(db=OLD | STRICT), deploy(store=OLD | STRICT)),
+    "rename-data": _change(deploy(db=DATABASE), deploy(ROLLING, store=DATABASE | NEW)),
+    "every": _change(deploy(db=OLD | STRICT), deploy(ROLLING, db=OLD | STRICT | PER_SITE)),
+    "available-to-strict": _change(deploy(db=OLD), deploy(ROLLING, db=OLD | STRICT)),
+    "strict-to-available": _change(deploy(db=OLD | STRICT), deploy(ROLLING, db=OLD)),
+    "none-to-strict": _change(deploy(db=OLD | PINNED), deploy(db=OLD | STRICT)),
+    "strict-to-none": _change(deploy(db=OLD | STRICT), deploy(db=OLD | PINNED)),
+    "together-on": _change(
+        deploy(db=OLD | STRICT, web=WEB | STRICT),
+        deploy(ROLLING, GROUP, db=OLD | STRICT, web=WEB | STRICT),
+    ),
+    "together-off": _change(deploy(GROUP, db=OLD | DATA, web=WEB), deploy(db=NEW | DATA, web=WEB)),
+    "replicate-on": _change(deploy(db=OLD | VOLUME | PINNED), deploy(ROLLING, db=OLD | DATA)),
+    "replicate-off": _change(deploy(db=OLD | DATA), deploy(db=OLD | VOLUME | PINNED)),
+    "add-workload": _change(deploy(GROUP, db=OLD), deploy(ROLLING, GROUP, db=OLD, web=WEB)),
+    "remove-workload": _change(deploy(GROUP, db=OLD, web=WEB), deploy(ROLLING, GROUP, db=OLD)),
+    "constraint": _change(
+        deploy(db=OLD | STRICT | {"require": {"role": "back"}}),
+        deploy(db=OLD | STRICT | {"require": {"role": "front"}}),
+    ),
+    "port-and-volume": _change(deploy(db=OLD), deploy(db=OLD | VOLUME | {"ports": ["8080:80"]})),
+    "hours": _change(
+        deploy(db=OLD), deploy(db=OLD | {"hours": {"opens": "0 20 * * *", "lasts": "1h"}})
+    ),
+    "secret": Transition(
+        (set_secret("value 0"), deploy(db=OLD | SECRET)), (set_secret("value 1"),)
+    ),
+    "scale": _change(deploy(db=OLD | STRICT), _revise("scale shop/db 2")),
+    "stop": _change(deploy(db=OLD | STRICT), _revise("stop shop")),
+    "delete": _change(deploy(db=DATABASE), _revise("delete shop")),
+    "rollback-data": _change(deploy(db=OLD | DATA), deploy(ROLLING, db=BROKEN | DATA)),
+    "rollback-rename": _change(deploy(db=OLD | STRICT), deploy(ROLLING, store=BROKEN | STRICT)),
+    "abort": _change(
+        deploy(db=OLD), deploy(CANARY, db=NEW), Command(at=8.0, line="rollout abort shop")
+    ),
+    "undo": Transition(
+        (deploy(db=OLD | STRICT), deploy(db=NEW | STRICT)), (_revise("rollout undo shop"),)
+    ),
+    "drain": _change(deploy(db=OLD), DRAIN),
+    "drain-data": _change(deploy(db=DATABASE), DRAIN),
+    "drain-job": _change(deploy(GROUP, db=OLD | STRICT, job=JOB | STRICT), DRAIN),
+    "drain-and-update": _change(deploy(db=OLD | DATA), DRAIN, deploy(ROLLING, db=NEW | DATA)),
+    "move-volume": _change(deploy(db=OLD | VOLUME | PINNED), MOVE),
+    "move-data": _change(deploy(db=OLD | DATA), MOVE),
+}
