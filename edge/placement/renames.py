@@ -1,11 +1,62 @@
 """Finds the ``strict`` workloads that a revision may have renamed.
 
-A lease belongs to a replica ID, so it does not keep a program from running under two names.
+A lease belongs to a replica ID, which changes with the workload's name and with ``every``. Two
+workloads may be the same program if neither one's revision has the other.
 """
+
+from binascii import crc32
+from typing import Annotated
+
+from msgspec import Meta, Struct
 
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.names import deployment_of, parts_of
 from edge.placement.slot_kinds import replica_id_separator
+
+HASH_BYTES = 3
+"""The size of a workload's hash; all 64 of a revision must fit into one lease request."""
+
+
+class RevisionOutline(Struct, frozen=True, array_like=True):
+    """The little that must be known of a replica's revision to recognise a rename."""
+
+    workloads: Annotated[bytes, Meta(max_length=64 * HASH_BYTES)]
+    """The hashes of each workload's name and kind of replica ID."""
+    is_job: bool = False
+
+    def has_workload_of(self, slot: str) -> bool:
+        wanted = _hash_workload(*parts_of(slot)[:2])
+        offsets = range(0, len(self.workloads), HASH_BYTES)
+        return any(self.workloads.startswith(wanted, offset) for offset in offsets)
+
+
+def outline_revision(revision: Deployment, workload: Workload) -> RevisionOutline:
+    """Return the outline for the replicas of one of a revision's workloads."""
+    hashes = (_hash_workload(e.name, replica_id_separator(e)) for e in revision.workloads)
+    return RevisionOutline(b"".join(hashes), is_job=workload.run is not None)
+
+
+def exclude_each_other(
+    first: tuple[str, RevisionOutline], second: tuple[str, RevisionOutline]
+) -> bool:
+    """Return whether one of two ``strict`` replicas at a site is the other's successor.
+
+    A rename pairs the replicas by their numbers. After a change of ``every``, any two are a pair.
+    """
+    slot, outline = first
+    other, other_outline = second
+    if deployment_of(slot) != deployment_of(other) or outline.is_job != other_outline.is_job:
+        return False
+    _, separator, suffix = parts_of(slot)
+    _, other_separator, other_suffix = parts_of(other)
+    if separator == other_separator and suffix != other_suffix:
+        return False
+    return not (outline.has_workload_of(other) or other_outline.has_workload_of(slot))
+
+
+def _hash_workload(name: str, separator: str) -> bytes:
+    return crc32(f"{name}{separator}".encode()).to_bytes(4)[:HASH_BYTES]
 
 
 def strict_predecessors(before: Deployment | None, after: Deployment) -> dict[str, set[str]]:

@@ -313,6 +313,7 @@ def _schedule(
         rolling=targets.rolling,
         previous=targets.previous,
         superseded=targets.superseded,
+        history=state.cache.history,
     )
     if not targets.rolling:
         return placed, inputs, desired

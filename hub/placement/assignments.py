@@ -12,7 +12,7 @@
   ``available`` replica during the hand-over (`hub.placement.moves`), and those that its neighbours
   will take over themselves (`hub.placement.drains`).
 - An at-most-once (``strict``) replica is unassigned while it moves between devices
-  (`hub.placement.fencing`).
+  (`hub.placement.fencing`), and is never assigned beside its successor.
 - An assignment that equals the last signed one is not signed again.
 """
 
@@ -30,10 +30,12 @@ from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
+from edge.placement.renames import outline_revision
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, fencing, moves, offline_sites
+from hub.fleet.revisions import RevisionHistory
+from hub.placement import colocation, fencing, moves, offline_sites, successors
 from hub.placement.colocation import TakenOverReplicas
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
@@ -69,6 +71,7 @@ class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """The previous revision of each deployment whose rollout is still in progress."""
     superseded: RevisionsByKey = field(default_factory=dict)
     """The other old revisions of those deployments, which replicas may still run."""
+    history: RevisionHistory = field(default_factory=RevisionHistory)
     versions: Mapping[Slot, int] = field(default_factory=dict)
     """The revision that each replica in a rollout should run; 0 if it must not start yet."""
     exported: frozenset[str] = frozenset()
@@ -144,7 +147,8 @@ def compute_assignment_changes(
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
     places = _drop_renamed(desired, places)
-    waiting, lease_ends = _fenced_slots(desired, current, known_owners, places)
+    places = _drop_predecessors(desired, current, previous, places)
+    waiting, lease_ends = _fenced_slots(desired, current, previous, known_owners, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
     for slot in _replicas_away_from_data(desired, current, owners):
@@ -458,6 +462,7 @@ def _replicas_away_from_data(
 def _fenced_slots(
     desired: DesiredPlacement,
     current: CurrentPlacement,
+    previous: PreviousPlacements,
     owners: ReplicaOwners,
     places: Mapping[Slot, NodeName],
 ) -> tuple[dict[Slot, tuple[NodeName, str]], dict[Slot, float]]:
@@ -465,22 +470,31 @@ def _fenced_slots(
     lease_ends = {}
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
-        statuses=current.statuses, last=current.last, plans=current.plans, voters=current.voters
+        statuses=current.statuses,
+        last=current.last,
+        plans=current.plans,
+        voters=current.voters,
+        reports=current.reports,
     )
-    still_strict = _strict_in_superseded_revisions(desired, current)
     for slot, node in places.items():
-        owner = owners.get(slot)
-        specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
-        is_strict = any(spec and spec[1].failover == "strict" for spec in specs)
-        if owner is None or owner.node == node or not (is_strict or slot in still_strict):
+        if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
             continue
-        if why := fencing.fencing_wait_reason(fences, slot, owner.node, node, term=owner.term):
-            waiting[slot] = (node, why)
-        elif fencing.may_have_revoked_copy(fences, slot, owner.node, node):
-            lease = max([fencing.EXTENDED_LEASE_WAIT, *(spec[1].lease for spec in specs if spec)])
-            lease_ends[slot] = current.lease_ends.get(slot, current.now + lease)
+        leases = []
+        for former, lease in _leases_to_outlast(desired, current, owners, slot, node).items():
+            owner = owners[former]
+            if why := fencing.fencing_wait_reason(
+                fences, former, owner.node, node, term=owner.term
+            ):
+                waiting[slot] = (node, why if former == slot else f"replaces {former}, and {why}")
+            elif fencing.may_have_unreported_copy(fences, former, owner.node, node):
+                leases.append(max(fencing.EXTENDED_LEASE_WAIT, lease))
+        if leases and slot not in waiting:
+            lease_ends[slot] = current.lease_ends.get(slot, current.now + max(leases))
             if current.now < lease_ends[slot]:
-                waiting[slot] = (node, "waits until the lease of a revoked device has ended")
+                waiting[slot] = (
+                    node,
+                    "waits until the lease of a revoked or lost device has ended",
+                )
     if not waiting:
         return waiting, lease_ends
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
@@ -488,14 +502,73 @@ def _fenced_slots(
     return waiting, lease_ends
 
 
-def _strict_in_superseded_revisions(
-    desired: DesiredPlacement, current: CurrentPlacement
-) -> set[str]:
-    if not desired.superseded:
-        return set()
-    reported = (each for status in current.statuses.values() for each in status.replicas)
-    specs = ((e.slot, replica_spec(e.slot, e.version, desired.superseded)) for e in reported)
-    return {slot for slot, spec in specs if spec and spec[1].failover == "strict"}
+def _is_moving(owners: ReplicaOwners, slot: Slot, node: NodeName) -> bool:
+    return slot in owners and owners[slot].node != node
+
+
+def _leases_to_outlast(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: ReplicaOwners,
+    slot: Slot,
+    node: NodeName,
+) -> dict[Slot, float]:
+    """Return the lease lengths of an arriving replica's old copy, and of remote predecessors."""
+    leases = {}
+    if _is_moving(owners, slot, node):
+        specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
+        if holder := current.statuses.get(owners[slot].node):
+            versions = [each.version for each in holder.replicas if each.slot == slot]
+            versions += [
+                e.version for e in holder.assigned_replicas(current.last) if e.slot == slot
+            ]
+            specs += [_stored_spec(desired, slot, version) for version in versions]
+        if strict := [each[1].lease for each in specs if each and each[1].failover == "strict"]:
+            leases[slot] = max(strict)
+    if spec := _spec_to_run(desired, slot):
+        for former, (_, old) in successors.numbered_predecessors(
+            slot, spec, desired.history
+        ).items():
+            holder = current.statuses.get(owners[former].node) if former in owners else None
+            if holder and holder.site != current.statuses[node].site:
+                leases[former] = old.lease
+    return leases
+
+
+def _stored_spec(desired: DesiredPlacement, slot: Slot, version: int) -> moves.WorkloadSpec | None:
+    return replica_spec(slot, 0, {}, desired.history.deployment(deployment_of(slot), version))
+
+
+def _spec_to_run(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
+    """Unlike `_spec_for`, return the settings of an old revision that a rollout has yet to end."""
+    return _stored_spec(desired, slot, desired.versions.get(slot, 0)) or _spec_for(desired, slot)
+
+
+def _drop_predecessors(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    places: dict[Slot, NodeName],
+) -> dict[Slot, NodeName]:
+    """Remove the ``strict`` replicas that a rollout would keep beside their successors."""
+    if not desired.previous:
+        return places
+    replaced = successors.replaced_replicas(
+        successors.PlacedReplica(
+            slot=slot,
+            site=current.statuses[node].site,
+            outline=outline_revision(*spec),
+            priority=(
+                spec[0].version == desired.deployments[spec[0].name].version,
+                slot in previous,
+                spec[0].version,
+            ),
+        )
+        for slot, node in places.items()
+        if "@" not in slot and deployment_of(slot) in desired.previous
+        if (spec := _spec_to_run(desired, slot)) and spec[1].failover == "strict"
+    )
+    return {slot: node for slot, node in places.items() if slot not in replaced}
 
 
 def _replicas_by_node(

@@ -7,21 +7,24 @@ prevent copies at two sites. So a moving ``strict`` replica stays unassigned unt
   reports it in any state other than waiting;
 - and, if the next device is at another site, a quorum of the previous site's voters holds a
   failover plan without the replica, so they grant no more leases for it (`node.lease.protocol`).
+  Every other device there must have that plan too, as it may not have reported a takeover yet.
 
 A revoked device confirms nothing. The voters ignore it, which stops its replica when its lease
-ends. A move to another site waits for that, including the longest extension for a restart.
+ends. A move to another site waits for that, including the longest extension for a restart. It
+waits as long for a replaced device, and for one that the voters have lost.
 
 Nor does a move within a site wait for an unreachable device that has lost the replica in a
 failover. Its last report is out of date, and it cannot run the replica without the site's lease.
 A lease at one site excludes nothing at another, so a move between sites does wait for it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from edge.documents import Assignment, Document, Plan, Voters
+from edge.documents import Assignment, Document, Plan, Report, Voters
 from edge.names import NodeName, Slot
+from edge.site_features import has_transitions
 from hub.fleet.devices import DeviceStatus
 
 EXTENDED_LEASE_WAIT = 62.0
@@ -38,6 +41,8 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     """The last failover plan that the hub signed for each site."""
     voters: Mapping[str, Voters]
     """The quorum members of each site, which grant the leases for at-most-once replicas."""
+    reports: Iterable[Report] = ()
+    """The last report of each device, including those whose name a replacement has taken."""
 
 
 def fencing_wait_reason(
@@ -50,7 +55,7 @@ def fencing_wait_reason(
     statuses = inputs.statuses
     holder = statuses.get(before)
     successor = statuses.get(after)
-    if holder is not None and not _has_released(inputs, slot, holder):
+    if holder is not None and not _has_released(inputs, slot, holder, successor):
         return f"waits until {before} confirms that the replica stopped"
     for status in statuses.values():
         if status.name == after or status.is_revoked or not _has_copy(slot, status):
@@ -64,28 +69,67 @@ def fencing_wait_reason(
             return f"{reason}; bring it back, or revoke it if it has failed for good"
     if holder is None or successor is None or holder.site == successor.site:
         return ""
-    return _voters_problem(inputs, slot, holder.site)
+    if problem := _voters_problem(inputs, slot, holder.site):
+        return problem
+    unconfirmed = _unconfirmed_devices(inputs, holder.site)
+    name = min((each.name for each in unconfirmed if not _is_lost(inputs, each)), default="")
+    return f"waits until {name} confirms that it has not taken the replica over" if name else ""
 
 
-def may_have_revoked_copy(
+def may_have_unreported_copy(
     inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
 ) -> bool:
-    """Return whether a replica leaves a site at which a revoked device may hold its lease."""
+    """Return whether a replica leaves a site at which a silent device may hold its lease."""
     holder = inputs.statuses.get(before)
     successor = inputs.statuses.get(after)
     if holder is None or successor is None or holder.site == successor.site:
         return False
     revoked = (e for e in inputs.statuses.values() if e.is_revoked and e.site == holder.site)
-    return any(each is holder or _has_copy(slot, each) for each in revoked)
+    return (
+        any(each is holder or _has_copy(slot, each) for each in revoked)
+        or any(_was_on_replaced_device(inputs, slot, each) for each in inputs.reports)
+        or any(_unconfirmed_devices(inputs, holder.site))
+    )
 
 
-def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> bool:
+def _was_on_replaced_device(inputs: FencingInput, slot: Slot, report: Report) -> bool:
+    named = inputs.statuses.get(NodeName(report.node))
+    if named is not None and named.device == report.device:
+        return False
+    last = inputs.last.get(report.device)
+    was_assigned = last is not None and any(each.slot == slot for each in last.replicas)
+    return was_assigned or any(each.slot == slot for each in report.replicas)
+
+
+def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStatus]:
+    """Yield the devices of an upgraded site that have not reported its newest plan."""
+    plan = inputs.plans.get(site)
+    if plan is None or site not in inputs.voters or not has_transitions(plan):
+        return
+    members = (inputs.statuses.get(NodeName(each.name)) for each in plan.members)
+    yield from (each for each in members if each and not device_has_document(each, plan))
+
+
+def _is_lost(inputs: FencingInput, device: DeviceStatus) -> bool:
+    """Return whether most voters report that they cannot reach a device, so it renews no lease."""
+    listed = inputs.voters.get(device.site)
+    voters = listed.voters if listed else ()
+    observers = (e for e in inputs.statuses.values() if e.device in voters and e.is_reporting)
+    return 2 * sum(_has_lost(each, device) for each in observers) > len(voters)
+
+
+def _has_released(
+    inputs: FencingInput, slot: Slot, holder: DeviceStatus, successor: DeviceStatus | None
+) -> bool:
     """Return whether a device has confirmed that a replica is no longer assigned to it."""
     last = inputs.last.get(holder.device)
     if holder.is_revoked or last is None:
         return True
     is_removed = all(each.slot != slot for each in last.replicas)
-    return is_removed and device_has_document(holder, last)
+    # A device that has failed since it gave the replica up could start it only with the lease.
+    is_neighbour = successor is not None and successor.site == holder.site
+    has_failed = is_neighbour and _has_lost(successor, holder) and not _has_copy(slot, holder)
+    return is_removed and (has_failed or device_has_document(holder, last))
 
 
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
@@ -95,9 +139,12 @@ def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
 
 def _is_unreachable(status: DeviceStatus, observer: DeviceStatus | None) -> bool:
     """Return whether the hub has lost a device, or ``observer`` has, which notices it sooner."""
+    return not status.is_reporting or _has_lost(observer, status)
+
+
+def _has_lost(observer: DeviceStatus | None, status: DeviceStatus) -> bool:
     suspects = observer.latest.suspects if observer and observer.latest else ()
-    lost = {each.device for each in suspects if each.state != "suspect"}
-    return not status.is_reporting or status.device in lost
+    return any(each.device == status.device and each.state != "suspect" for each in suspects)
 
 
 def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:

@@ -79,6 +79,8 @@ class Agent:
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
     detect_clock_jump: Callable[[], float] = lambda: 0.0
     """Returns the seconds that the wall clock jumped since the last call."""
+    serving_predecessors: Callable[[], frozenset[str]] = frozenset
+    """Returns the removed replicas that keep running until their successors have their images."""
 
     def __post_init__(self) -> None:
         """Restore the state from disk."""

@@ -123,9 +123,9 @@ def _with_values(replica: Replica, status: DeviceStatus) -> Replica:
 def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
     """Mark the replicas as the old (blue) side of a blue-green rollout.
 
-    Jobs are dropped, because they would run twice.
+    Jobs and ``strict`` services are dropped, because they would run twice.
     """
-    services = (each for each in replicas if each.workload.run is None)
+    services = (each for each in replicas if not (each.workload.run or each.is_at_most_once))
     return tuple(replace(e, is_blue=True, starts_first=False, has_baked=False) for e in services)
 
 
@@ -195,6 +195,14 @@ def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsBy
     deployment = revisions.get((place.deployment, place.version))
     workload = workload_of_replica(place, deployment)
     if deployment is None or deployment.rollout is None or workload is None:
+        return False
+    older = (
+        e
+        for (name, number), e in revisions.items()
+        if name == deployment.name and number < place.version
+    )
+    replaced = (workload_of_replica(place, each) for each in older)
+    if any(each and each.failover == "strict" for each in replaced):
         return False
     return not order.clash(workload, deployment.rollout)
 

@@ -49,6 +49,7 @@ from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
+from node.failover.successors import SuccessorTracker
 from node.failover.update_permits import (
     GossipPublisher,
     GossipSender,
@@ -150,6 +151,7 @@ class FailoverLoop:
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
     _drained: DrainedReplicas = field(init=False)
+    _successors: SuccessorTracker = field(init=False)
     _faults: GossipPublisher = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
@@ -193,6 +195,9 @@ class FailoverLoop:
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self._drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
+        leasing = self.failover.leasing
+        self._successors = SuccessorTracker(self.agent, leasing, lambda: self.mesh.view, self.clock)
+        self.agent.serving_predecessors = self._successors.serving_predecessors
         voter.restore_votes(self.store.read_lease_votes(), self.store.survey_ends_at, now)
         self._guarded = GuardedContainers(self.agent, self.leases, self.failover, self.clock)
         self._guarded.restore_leases(self.site_config)
@@ -288,6 +293,7 @@ class FailoverLoop:
         self._forget_outdated_announcements()
         inputs = self._constrained_input(view, now)
         self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
+        self._successors.step(inputs.movable, self.on_desired_change)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self._prune_votes(inputs, now)
         if not self._save_state():
@@ -453,19 +459,20 @@ class FailoverLoop:
         owners = ownership.owners.items()
         data = self.data.decision if self.data else DataDecision()
         standby = sorted({*outcome.standby, *map(Slot, data.standby - self.agent.assigned.keys())})
+        replaced = self._successors.replaced
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             superseded=self._superseded_announcements(),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
-            handed_over=data.handed_over.union(self._drained.superseded(self.mesh.view)),
+            handed_over=data.handed_over.union(self._drained.superseded(self.mesh.view), replaced),
         )
         histories = {s: e for s, e in self._power_cuts.history.known.items() if s in outcome.owned}
         return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             leased=frozenset(outcome.leases),
-            lapsed=frozenset(outcome.lapsed),
+            lapsed=outcome.lapsed | replaced,
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},

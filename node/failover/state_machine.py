@@ -537,15 +537,20 @@ class FailoverStateMachine:
 
     def _claims(self, inputs: FailoverInput, waits: Container[Slot]) -> dict[Slot, OwnershipClaim]:
         own_claims: dict[Slot, OwnershipClaim] = {}
+        excluded = self.leasing.excluded_replicas()
         for slot in self._owned_slots(inputs):
             if inputs.is_unhealthy_with_podman_down(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
             local = inputs.local_state(slot)
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
             if not local.is_running and slot in waits:
-                if not inputs.movable[slot].is_strict or not local.is_prepared:
+                if successors := excluded.intersection(inputs.lease_group(slot).members):
+                    # Their predecessors serve during the pull, which must not cause a takeover.
+                    state = "prepared" if successors & self.leasing.succession.prepared else state
+                elif inputs.movable[slot].is_strict and local.is_prepared:
+                    state = "prepared"
+                else:
                     continue  # ownership is not confirmed yet, or the replica cannot start
-                state = "prepared"
             own_claims[slot] = OwnershipClaim(
                 slot=slot,
                 device=self.me,

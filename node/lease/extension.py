@@ -71,6 +71,12 @@ def start_round(
     if number is None:
         return None
     request = LeaseRequest(
-        holder.slot, holder.term, length, version, number, copy_note=NO_COPY_NOTE
+        holder.slot,
+        holder.term,
+        length,
+        version,
+        number,
+        copy_note=NO_COPY_NOTE,
+        outline=holder.outline,
     )
     return ExtensionRound(holder=holder, request=request, sent_at=now, resend_at=now)

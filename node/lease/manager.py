@@ -16,6 +16,7 @@ from node.lease import copy_notes, extension, protocol, survey
 from node.lease.copy_notes import CopyList
 from node.lease.extension import ExtensionRound
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
+from node.lease.succession import RELEASE_PROPAGATION_DELAY, Succession
 
 OutgoingLeaseMessage = tuple[str, LeaseMessage]
 
@@ -45,6 +46,7 @@ class LeaseManager(Struct, kw_only=True):
     holders: dict[Slot, LeaseHolder] = field(default_factory=dict)
     restart_grace: float = 0.0
     """While a restart is imminent, the seconds that the leases must last without a renewal."""
+    succession: Succession = field(default_factory=Succession)
     _extensions: dict[Slot, ExtensionRound] = field(default_factory=dict)
     _renewed_at: float = float("-inf")
     _wanted: Mapping[Slot, DesiredLease] = field(default_factory=dict)
@@ -77,6 +79,7 @@ class LeaseManager(Struct, kw_only=True):
                 return [(device, self.voter.receive(message, device, now))]
             case LeaseReleased():
                 self.voter.release(message, device)
+                self._wake_successors(message.slot, now)
             case protocol.LeaseGranted() | protocol.LeaseDenied():
                 self._count_extension_vote(message, device, now)
                 holder = self.holders.get(Slot(message.slot))
@@ -93,14 +96,30 @@ class LeaseManager(Struct, kw_only=True):
         self, wanted: Mapping[Slot, DesiredLease], running: frozenset[Slot], now: float
     ) -> list[OutgoingLeaseMessage]:
         """Request the wanted leases, and release the others once their replicas have stopped."""
-        self._wanted = wanted
+        retired = self.succession.retired
+        outgoing = {
+            slot: DesiredLease(term=holder.term, lease=holder.lease)
+            for slot, holder in self.holders.items()
+            if slot in self.succession.outgoing and holder.valid_lease(now)
+        }
+        self._wanted = outgoing | {slot: e for slot, e in wanted.items() if slot not in retired}
         messages: list[OutgoingLeaseMessage] = []
-        for slot in sorted(self.holders.keys() - wanted.keys()):
-            if slot not in running:
+        for slot in sorted(self.holders.keys() - self._wanted.keys()):
+            if slot not in running or slot in retired:
                 holder = self.holders.pop(slot)
                 self._retract_lost_vote(holder)
                 messages += self._broadcast(holder.release(now))
+                self._wake_successors(slot, now)
         return [*messages, *self.renew(now)]
+
+    def excluded_replicas(self) -> set[Slot]:
+        """Return the replicas whose lease was denied because of a predecessor or successor."""
+        return {slot for slot, holder in self.holders.items() if holder.excluded_by}
+
+    def _wake_successors(self, released: str, now: float) -> None:
+        for holder in self.holders.values():
+            if holder.excluded_by == released:
+                holder.next_round_at = min(holder.next_round_at, now + RELEASE_PROPAGATION_DELAY)
 
     def renew(self, now: float) -> list[OutgoingLeaseMessage]:
         """Return the requests that are due for the wanted leases, and the voter's queries."""
@@ -260,6 +279,10 @@ class LeaseManager(Struct, kw_only=True):
             self.holders[slot] = holder
         holder.lease = want.lease
         holder.backoff = want.backoff
+        outline = self.succession.outlines.get(slot)
+        if outline != holder.outline:
+            holder.outline = outline
+            holder.start_new_voting_round()
         return holder
 
     def _not_before(self, lease: float) -> float:

@@ -10,8 +10,9 @@ does I/O.
 - A voter promises nothing to another device while a promise stands, nothing at all for one lease
   after losing its memory (a reboot), and never a lower term (takeover counter) than before. The
   exception is its vote for itself in a term that it gave up without ever having the lease.
-- It refuses replicas that the latest site failover plan does not list, since another site may have
-  them by now. The last promised holder may continue, so the hub takes nothing away.
+- It begins no promise for a replica that the latest site failover plan does not list, since
+  another site or a successor may have it by now. It renews one, so the hub takes nothing away.
+- Nor does it begin one during its promise to a predecessor or successor (`node.lease.succession`).
 - A request based on an older voter list is refused. A voter that adopts a newer list abstains for
   one lease, except towards current holders. A device without a lease waits as long before asking,
   because a holder may still not know the first of two consecutive changes. With one change at a
@@ -35,8 +36,9 @@ from msgspec.structs import replace
 
 from edge import decoding
 from edge.names import Counter, Short, Slot, deployment_of
+from edge.placement.renames import RevisionOutline
 from netmesh.gossip import RESTART_GRACE_MAX
-from node.lease import copy_notes
+from node.lease import copy_notes, succession
 from node.lease.copy_notes import NO_COPY_NOTE, CopyList, CopyNote
 from node.lease.survey import LeaseSurvey
 
@@ -69,7 +71,7 @@ DELETED_REPLICAS_MAX = 256
 """How many replicas of deleted deployments a voter remembers, in case they are deployed again."""
 
 DenialReason = Literal[
-    "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
+    "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned", "excluded"
 ]
 WireReplicaId = Annotated[str, Meta(max_length=160)]
 
@@ -100,7 +102,8 @@ class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     note: JobRunRecord = NO_JOB_RUN_RECORD
     """The job run that the quorum member should record together with its vote."""
     copy_note: CopyNote | None = None
-    """None from releases up to 0.4.0."""
+    """None from releases up to 0.4.0, like `outline`."""
+    outline: RevisionOutline | None = None
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
@@ -122,7 +125,8 @@ class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
     """A quorum member's refusal of a lease request.
 
     ``device`` and ``term`` (takeover counter) identify the conflicting holder. ``left`` is the
-    seconds until the lease could be granted, or 0.0 if that is unknown.
+    seconds until the lease could be granted, or 0.0 if that is unknown. For the reason
+    ``excluded``, ``device`` is the ID of the replica that has the promise.
     """
 
     slot: WireReplicaId
@@ -179,6 +183,7 @@ class LeaseVote(Struct, frozen=True, kw_only=True):
     term: int
     until: float
     round: int = 0
+    outline: RevisionOutline | None = None
 
 
 class Voter(Struct, kw_only=True):
@@ -195,6 +200,8 @@ class Voter(Struct, kw_only=True):
     voters: frozenset[str] = frozenset()
     planned: frozenset[str] | None = None
     """The replicas in the latest site failover plan; None if there is no plan."""
+    is_plan_ahead: bool = False
+    """Whether the plan is from an offline bundle, and so omits replicas that a rollout keeps."""
     longest_lease: float = 0.0
     """The longest lease that may be in force, in seconds; survives reboots."""
     peak_lease: float = 0.0
@@ -321,6 +328,9 @@ class Voter(Struct, kw_only=True):
             term, holder = (other.term, other.device) if other else last
             remaining = self._denial_duration(message, why, other, now)
             return LeaseDenied(message.slot, term, message.round, why, holder, remaining)
+        if rival := self._excluding_replica(message, now):
+            remaining = min(self.promises[rival].until - now, LEASE_MAX)
+            return LeaseDenied(message.slot, 0, message.round, "excluded", rival, remaining)
         self._promise(message, device, now)
         note = max(message.note, self.notes.get(message.slot, NO_JOB_RUN_RECORD))
         if note != NO_JOB_RUN_RECORD:
@@ -333,6 +343,13 @@ class Voter(Struct, kw_only=True):
         return LeaseGranted(
             message.slot, message.term, message.round, note, is_uninformed, kept, has_older_list
         )
+
+    def _excluding_replica(self, message: LeaseRequest, now: float) -> str:
+        held = self.promises.get(message.slot)
+        if message.outline is None or (held and now < held.until):
+            return ""
+        promised = {slot: each.outline for slot, each in self.promises.items() if now < each.until}
+        return succession.find_excluding_replica(message.slot, message.outline, promised)
 
     def _denial_duration(
         self, message: LeaseRequest, why: DenialReason, other: LeaseVote | None, now: float
@@ -355,11 +372,13 @@ class Voter(Struct, kw_only=True):
             held = LeaseVote(device=device, term=0, until=now)
         self.terms[message.slot] = (message.term, device)
         self.record_lease_length(message.lease, now)
+        is_delayed = held.until > now and message.round < held.round
         self.promises[message.slot] = LeaseVote(
             device=device,
             term=message.term,
             until=max(held.until, now + message.lease),
-            round=max(held.round, message.round) if held.until > now else message.round,
+            round=held.round if is_delayed else message.round,
+            outline=held.outline if is_delayed else message.outline or held.outline,
         )
 
     def release(self, message: LeaseReleased, device: str) -> None:
@@ -396,21 +415,24 @@ class Voter(Struct, kw_only=True):
             held = None
         if held is not None and held.device != device:
             return "held", held
-        if why := self._check_term_and_plan(message, device):
+        if why := self._check_term_and_plan(message, device, is_renewal=held is not None):
             return why, None
         is_too_long = message.lease > self.longest_lease and now < self.length_fixed_until
         if is_too_long or (held is None and now < self._abstains_until(message)):
             return "abstaining", None
         return None, None
 
-    def _check_term_and_plan(self, message: LeaseRequest, device: str) -> DenialReason | None:
+    def _check_term_and_plan(
+        self, message: LeaseRequest, device: str, *, is_renewal: bool
+    ) -> DenialReason | None:
         """Return why to deny a lease, given past takeover counters and the failover plan."""
         term, last = self.terms.get(message.slot, (0, ""))
         if message.term < term or (message.term == term and last not in {"", device}):
             return "older-term"
         is_planned = self.planned is None or message.slot in self.planned
-        if not is_planned and (message.term, device) != (term, last):
-            return "not-planned"  # another site may have it by now
+        may_continue = is_renewal or self.is_plan_ahead or message.outline is None
+        if not is_planned and not (may_continue and (message.term, device) == (term, last)):
+            return "not-planned"
         return None
 
 
@@ -469,6 +491,9 @@ class LeaseHolder(Struct, kw_only=True):
     """What this device wants the quorum to record about the copies of the replica's data."""
     returned_copy_notes: tuple[CopyNote, ...] = ()
     """The notes in the grants of the last successful round."""
+    outline: RevisionOutline | None = None
+    excluded_by: str = ""
+    """The predecessor or successor that a voter has named since the lease was last granted."""
     _copy_note: CopyNote = NO_COPY_NOTE
     _rounds: int = 0
     _last_number: int = 0
@@ -539,7 +564,14 @@ class LeaseHolder(Struct, kw_only=True):
                 self._copy_note, wanted, self.returned_copy_notes
             )
         return LeaseRequest(
-            self.slot, self.term, self.lease, version, current.number, self.note, self._copy_note
+            self.slot,
+            self.term,
+            self.lease,
+            version,
+            current.number,
+            self.note,
+            self._copy_note,
+            self.outline,
         )
 
     def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
@@ -570,6 +602,8 @@ class LeaseHolder(Struct, kw_only=True):
             return
         if isinstance(message, LeaseDenied):
             self.open_round = replace(current, denied={**current.denied, voter: message})
+            if message.why == "excluded":
+                self.excluded_by = message.device
         elif message.term == self.term:
             self.open_round = replace(
                 current,
@@ -610,6 +644,8 @@ class LeaseHolder(Struct, kw_only=True):
         if not voters:
             return "this site has no lease quorum; set one with `edgectl site voters`"
         current = self.open_round
+        if _is_excluded(current or self.failed_round):
+            return f"waiting for the lease: {self.excluded_by} must stop first"
         granted = len(current.granted) if current else 0
         if granted >= _quorum(voters):
             return "waiting for the lease: new, repaired or rebooted voters need up to a minute"
@@ -626,13 +662,15 @@ class LeaseHolder(Struct, kw_only=True):
         if is_exclusive and len(current.granted & voters) >= _quorum(voters):
             self.until = max(self.until, current.sent_at + self.lease)
             self._collect_notes(current, voters)
+            self.excluded_by = ""
             self.open_round = None
             self.next_round_at = now + self._renewal_after
             self.returned_copy_notes = tuple(filter(None, current.copy_notes.values()))
         elif len(voters - current.denied.keys()) < _quorum(voters):
             self.open_round = None
             self.failed_round = current
-            self.next_round_at = now + self._retry_delay(current, voters) + self.backoff
+            backoff = 0.0 if _is_excluded(current) else self.backoff
+            self.next_round_at = now + self._retry_delay(current, voters) + backoff
             if self.valid_lease(now) is None:
                 self.round_to_release = current
 
@@ -656,6 +694,10 @@ class LeaseHolder(Struct, kw_only=True):
         if len(waits) < needed:
             return DENIED_RETRY_DELAY
         return min(waits[needed - 1] + CLOCK_DRIFT_MARGIN, DENIED_RETRY_DELAY)
+
+
+def _is_excluded(attempt: _Round | None) -> bool:
+    return attempt is not None and any(each.why == "excluded" for each in attempt.denied.values())
 
 
 def _new_round(now: float) -> _Round:

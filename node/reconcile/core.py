@@ -234,6 +234,7 @@ class ReconcilerCore(Struct, kw_only=True):
             unhealthy_reasons=self.probes.unhealthy_reasons(),
             storage_violations=self.set_storage_limits(limits),
             readiness=self._readiness,
+            serving_predecessors=self.agent.serving_predecessors(),
             on_wrong_network=self.agent.on_wrong_network,
             # An observation that began before a chain finished may be out of date.
             busy=self.in_flight.unsettled_replicas,

@@ -70,6 +70,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """The previous plan's `ReconcilePlan.readiness`."""
     promoted: frozenset[str] = frozenset()
     """Replicas whose old (blue) side is kept only for a rollback."""
+    serving_predecessors: frozenset[str] = frozenset()
+    """Removed replicas whose containers are left alone for now (`node.failover.successors`)."""
     on_wrong_network: frozenset[str] = frozenset()
     """The IDs of containers to replace, although they match their replica."""
     to_recreate: frozenset[str] = frozenset()
@@ -478,6 +480,9 @@ class _Planner:
         ordered = sorted(containers, key=lambda each: each.name)
         reason = "no longer assigned here"
         actions = next_step.teardown_actions(ordered, reason, self.observed.secret_digests)
+        if slot in self.observed.serving_predecessors:
+            reason = "serves until its successor has its image"
+            actions = ()
         last = ordered[-1]
         record = self._record(slot, UNWANTED_CONTAINER_SUBJECT)
         if not record.reported_at:

@@ -14,20 +14,34 @@ import msgspec
 
 from edge.documents import Voters
 from edge.names import Slot
+from edge.placement.renames import outline_revision
 from edge.quorum import quorum_size
 from netmesh.gossip import RESTART_GRACE_MAX
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
+from node.lease.succession import Succession
+from tests.support import builders
 
-SLOT = Slot("shop/db.1")
 LEASE = 4.0
 START = 1000.0
 """The clock at a scenario's instant 0, when device ``a`` has just got the lease."""
 
 Action = Literal[
-    "request", "extend", "release", "adopt", "restart", "reboot", "restore", "damage", "power-off"
+    "request",
+    "rename",
+    "extend",
+    "release",
+    "adopt",
+    "restart",
+    "reboot",
+    "restore",
+    "damage",
+    "power-off",
 ]
-"""``adopt`` fetches the newest voter list. ``restore`` boots with the disk of instant 0."""
+"""``adopt`` fetches the newest voter list. ``restore`` boots with the disk of instant 0.
+
+``rename`` requests the lease of a new name, while the old container still runs.
+"""
 
 
 class Event(NamedTuple):
@@ -53,13 +67,17 @@ class Scenario:
     """Otherwise a reply arrives at once or is lost, which leaves far fewer states."""
     has_long_delays: bool = True
     """Otherwise a packet is lost unless it arrives before the next instant."""
+    renamed: str = ""
+    """Each of these devices has a revision with yet another name for the workload."""
+    hidden: str = ""
+    """The devices that the hub omits from the site's plan."""
 
 
 @dataclass(frozen=True)
 class Result:
     states: int
     holders: frozenset[str]
-    """The devices that held the lease in any state."""
+    """The devices that held a lease in any state, each with the replica."""
     overlap: tuple[str, ...]
     """The shortest sequence of steps after which two devices hold the lease, if there is one."""
 
@@ -129,7 +147,7 @@ class Search:
         site = {name: LeaseManager(me=name, voter=Voter(me=name)) for name in self.names}
         for manager in site.values():
             self._apply_documents(manager, self.scenario.lists[0].version, 0.0)
-        for peer, request in request_lease(site["a"], START):
+        for peer, request in request_lease(site["a"], "db", START):
             for _, reply in site[peer].receive("a", request, START):
                 site["a"].receive(peer, reply, START)
         assert site["a"].held_leases(START)
@@ -137,8 +155,8 @@ class Search:
 
     def _lease_holders(self, state: State) -> list[str]:
         """A lease counts to its very end, because the guard needs the last seconds for the kill."""
-        holders = (self.managers[each].holders.get(SLOT) for each in state.devices)
-        return [each.me for each in holders if each and each.until > START + state.instant]
+        holders = (e for number in state.devices for e in self.managers[number].holders.values())
+        return [f"{each.me} {each.slot}" for each in holders if each.until > START + state.instant]
 
     def _trace(self, state: State, parents: dict[State, State | None]) -> tuple[str, ...]:
         steps = []
@@ -211,8 +229,11 @@ class Search:
                 messages = manager.receive(packet.sender, packet.message, now)
             case "request" | "extend":
                 manager.restart_grace = RESTART_GRACE_MAX if step == "extend" else 0.0
-                messages = request_lease(manager, now)
+                name = manager.me if manager.me in self.scenario.renamed else "db"
+                messages = request_lease(manager, name, now)
                 manager.restart_grace = 0.0
+            case "rename":
+                messages = request_lease(manager, "new", now)
             case "release":
                 messages = manager.step({}, frozenset(), now)
             case "adopt":
@@ -246,7 +267,7 @@ class Search:
     def _apply_documents(self, manager: LeaseManager, version: int, now: float) -> None:
         members = next(each.members for each in self.scenario.lists if each.version == version)
         document = Voters(fleet="f", site="s", version=version, voters=tuple(members), issued_at=0)
-        manager.voter.site_devices = frozenset(self.names)
+        manager.voter.site_devices = frozenset(self.names).difference(self.scenario.hidden)
         manager.voter.set_manifest_lease(LEASE, now)
         manager.set_voters(document, now)
 
@@ -264,7 +285,12 @@ class Search:
         return self._packet_numbers[packet]
 
 
-def request_lease(manager: LeaseManager, now: float) -> list[OutgoingLeaseMessage]:
+def request_lease(manager: LeaseManager, name: str, now: float) -> list[OutgoingLeaseMessage]:
     """Acquire or renew the lease. Device ``a`` uses term 1, ``b`` term 2, and so on."""
     term = ord(manager.me) - ord("a") + 1
-    return manager.step({SLOT: DesiredLease(term=term, lease=LEASE)}, frozenset(), now)
+    slot = Slot(f"shop/{name}.1")
+    workload = builders.workload(name, failover="strict")
+    outline = outline_revision(builders.deployment("shop", workloads=(workload,)), workload)
+    manager.succession = Succession(outlines={slot: outline})
+    wanted = {slot: DesiredLease(term=term, lease=LEASE)}
+    return manager.step(wanted, frozenset(manager.holders), now)

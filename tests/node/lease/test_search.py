@@ -1,4 +1,4 @@
-"""No order of a small scenario's events and messages gives two devices the same lease.
+"""No order of a small scenario's events and messages lets two copies hold a lease.
 
 Device ``a`` holds a lease of 4 s at instant 0. An extension lasts 61.5 s.
 """
@@ -70,8 +70,27 @@ QUICK = {
         has_long_delays=False,
     ),
     "replaced-only-voter": replacement("b", "c", 1, 6, 62, 63),
+    "rename": Scenario(may("b", "request", 1, 5), renamed="b"),
+    "rename-on-the-holder": Scenario(may("a", "rename", 1, 5)),
 }
 LONG = {
+    "rename-and-rollback": Scenario(
+        may("b", "request", 3, 5) + may("a", "request", 3, 5), renamed="b"
+    ),
+    "chain-of-renames": Scenario(may("bc", "request", 3, 5), renamed="bc"),
+    "rename-and-release": Scenario(
+        may("a", "release", 1) + may("ab", "request", 2),
+        lists("c"),
+        renamed="b",
+        has_delayed_replies=True,
+    ),
+    "rename-and-restarts": Scenario(
+        may("bc", "restart", 1) + may("b", "request", 1, 5), renamed="b"
+    ),
+    "rename-and-restored-majority": Scenario(RESTORED_MAJORITY, renamed="b", has_long_delays=False),
+    "rename-and-added-voters": Scenario(
+        may("abbc", "adopt", 1) + EXTENSION + TAKEOVER, lists("a", "ab", "abc"), renamed="b"
+    ),
     "restored-majority-with-delays": Scenario(RESTORED_MAJORITY),
     "three-contenders": Scenario(may("a", "request", 2) + may("bc", "request", 4)),
     "release": Scenario(
@@ -130,6 +149,8 @@ def test_two_devices_never_hold_the_lease(name):
         ("late-list", "start_survey"),
         ("late-list-and-missed-list", "start_survey"),
         ("replaced-only-voter", "mark_uninformed"),
+        ("rename", "_excluding_replica"),
+        ("rename-on-the-holder", "_excluding_replica"),
     ],
 )
 def test_the_search_finds_an_overlap_without_a_safeguard(monkeypatch, name, safeguard):
@@ -143,6 +164,11 @@ def test_the_search_finds_an_overlap_if_reports_omit_unfinished_extensions(monke
 
     monkeypatch.setattr(LeaseManager, "_last_lease_end", last_lease_end)
     assert Search(QUICK["restored-only-voter"]).run().overlap
+
+
+def test_a_restored_disk_beside_a_hidden_device_is_the_documented_exception():
+    events = EXTENSION + may("b", "restore", 1) + TAKEOVER
+    assert Search(Scenario(events, lists("b"), hidden="a")).run().overlap
 
 
 def test_a_disk_from_before_two_voter_changes_is_the_documented_exception():

@@ -1,0 +1,149 @@
+"""A ``strict`` replica never runs beside its successor, whatever happens during the edit."""
+
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from edge.sim.device import runtime
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+STRICT = SERVICE | {"failover": "strict"}
+DATA = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "5s"}}
+NEW_IMAGE = {"image": "registry.example/app:2"}
+with_and_without_rollout = pytest.mark.parametrize("settings", [{}, {"rollout": ROLLOUT}])
+
+
+def deploy(world, workloads, settings, timeout=90) -> int:
+    manifest = {"name": "shop", "workload": workloads} | settings
+    Path("shop.toml").write_text(toml.format_manifest(manifest))
+    return run(world, f"deploy shop.toml --yes --timeout {timeout}s")
+
+
+def on(world, node: str) -> dict:
+    """Return the settings that keep a workload on one device."""
+    assert run(world, f"node label {node} host={node}") == ExitCode.OK
+    return {"require": {"host": node}}
+
+
+def isolate(world, node: str, seconds: float) -> None:
+    others = [*sorted(world.nodes.keys() - {node}), network.BROKER]
+    cut(world, [node], others, seconds)
+
+
+def cut(world, first, second, seconds: float) -> None:
+    links = network.links_between_groups(first, second)
+    world.network.cut_links(links)
+    world.kernel.after(seconds, lambda: world.network.restore_links(links))
+
+
+def assert_one_at_a_time(world, survivor: str) -> float:
+    """Return the longest time between two containers, apart from those of ``web``."""
+    runs = [each for each in world.container_runs if "/web" not in each.slot]
+    gaps = [(e.began_at - last.ended_at) if last.ended_at else -1 for last, e in pairwise(runs)]
+    history = [(each.slot, each.node, each.began_at, each.ended_at) for each in runs]
+    assert min(gaps, default=0) >= 0, history
+    assert (runs[-1].slot, runs[-1].is_running) == (f"shop/{survivor}", True), history
+    return max(gaps, default=0)
+
+
+@with_and_without_rollout
+@pytest.mark.parametrize(
+    ("name", "every", "slot"), [("new", {}, "new.1"), ("db", {"every": "site"}, "db~a")]
+)
+def test_successor_outlasts_the_lease_of_an_isolated_owner(world, settings, name, every, slot):
+    moved = STRICT | every | on(world, "n2")
+    assert deploy(world, {"db": STRICT | on(world, "n1")}, settings) == ExitCode.OK
+    isolate(world, "n1", 40)
+    deploy(world, {name: moved}, settings, timeout=20)
+    assert_one_at_a_time(world, slot)
+    assert_one_at_a_time(world.run_for(50), slot)
+
+
+@with_and_without_rollout
+@pytest.mark.parametrize("target", ["n1", "n2"])
+def test_predecessor_serves_during_a_slow_pull(world, monkeypatch, settings, target):
+    assert deploy(world, {"db": STRICT | on(world, "n1")}, settings) == ExitCode.OK
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (30.0, 30.0))
+    assert deploy(world, {"new": STRICT | NEW_IMAGE | on(world, target)}, settings) == ExitCode.OK
+    assert assert_one_at_a_time(world, "new.1") < 3
+    assert world.container_runs[0].was_stopped
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_successor_stays_with_the_data_during_a_slow_pull(world, monkeypatch, together):
+    web = {"web": STRICT}
+    assert deploy(world, {"db": STRICT | DATA} | web, {"together": together}) == ExitCode.OK
+    world.run_for(15)
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (30.0, 30.0))
+    renamed = {"new": STRICT | DATA | NEW_IMAGE} | web
+    assert deploy(world, renamed, {"together": together}) == ExitCode.OK
+    assert assert_one_at_a_time(world, "new.1") < 5
+    assert len({each.node for each in world.container_runs if each.volumes}) == 1
+
+
+def test_returning_owner_does_not_start_the_old_name_again(world):
+    assert deploy(world, {"db": STRICT | DATA}, {}) == ExitCode.OK
+    isolate(world, world.run_for(20).container_runs[0].node, 40)
+    deploy(world.run_for(0.3), {"new": STRICT | DATA}, {})
+    assert_one_at_a_time(world.run_for(60), "new.1")
+    assert [each.slot for each in world.container_runs].count("shop/db.1") == 1
+
+
+@pytest.mark.parametrize("fault", [CRASH, {"env": {"SIM_FAULT": "unhealthy"}}])
+def test_rollback_of_a_rename_runs_one_copy(world, fault):
+    canary = {"rollout": ROLLOUT | {"strategy": "canary", "progress_deadline": "20s"}}
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    assert deploy(world, {"new": STRICT | fault}, canary) == ExitCode.ROLLOUT_FAILED
+    assert_one_at_a_time(world.run_for(20), "db.1")
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_owner_that_misses_several_revisions_still_excludes_the_last(world, is_deleted):
+    moved = STRICT | on(world, "n2")
+    assert deploy(world, {"db": STRICT | {"lease": "40s"} | on(world, "n1")}, {}) == ExitCode.OK
+    isolate(world, "n1", 90)
+    if is_deleted:
+        run(world, "delete shop --yes --timeout 1s")
+    else:
+        deploy(world, {"second": moved}, {}, timeout=1)
+    deploy(world, {"third": moved}, {}, timeout=1)
+    assert_one_at_a_time(world.run_for(50), "third.1")
+
+
+@with_and_without_rollout
+def test_takeover_that_the_hub_has_missed_yields_to_the_successor(world, settings):
+    assert deploy(world, {"db": STRICT}, settings) == ExitCode.OK
+    cut(world.run_for(5), sorted(world.nodes), [network.BROKER], 30)
+    isolate(world, world.container_runs[0].node, 20)
+    deploy(world.run_for(15), {"new": STRICT}, settings)
+    assert_one_at_a_time(world.run_for(60), "new.1")
+
+
+@with_and_without_rollout
+@pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
+def test_successor_at_another_site_waits_for_the_old_site(world, settings):
+    assert deploy(world, {"db": STRICT | {"sites": ["a"]}}, settings) == ExitCode.OK
+    cut(world, ["n1", "n2", "n3"], [network.BROKER], 20)
+    deploy(world, {"new": STRICT | {"sites": ["b"]}}, settings)
+    assert_one_at_a_time(world.run_for(10), "new.1")
+
+
+@pytest.mark.parametrize("mode", ["available", "none"])
+def test_update_from_strict_stops_first(world, mode):
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | {"failover": mode}}, {"rollout": ROLLOUT}) == ExitCode.OK
+    assert_one_at_a_time(world, "db.1")
+
+
+def test_update_from_strict_that_moves_waits_for_the_isolated_owner(world):
+    moved = SERVICE | on(world, "n2")
+    assert deploy(world, {"db": STRICT | on(world, "n1")}, {}) == ExitCode.OK
+    isolate(world, "n1", 20)
+    assert deploy(world, {"db": moved}, {}) == ExitCode.OK
+    assert_one_at_a_time(world, "db.1")
