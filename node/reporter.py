@@ -122,10 +122,18 @@ class StatusReporter:
             ),
             upgrade=self._services.upgrade_status(),
         )
-        replication = self._services.replication.loaded
-        data = replication.coordinator.statuses() if replication else ()
-        tails = replication.coordinator.tail_statuses() if replication else ()
-        return structs.replace(report, volumes=stored, data=data, tails=tails)
+        drained = self._daemon.failover.failover_loop.drained.record.released
+        jobs = self._daemon.reconciler.core.runs.released_jobs(drained)
+        report = structs.replace(report, volumes=stored, released_jobs=jobs)
+        if (replication := self._services.replication.loaded) is None:
+            return report
+        coordinator = replication.coordinator
+        return structs.replace(
+            report,
+            data=coordinator.statuses(),
+            tails=coordinator.tail_statuses(),
+            handovers=coordinator.handovers.entries,
+        )
 
     def report_volumes(self) -> None:
         """Report the volumes again, because one may have been created or removed."""

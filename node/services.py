@@ -114,7 +114,7 @@ class ServiceRegistry:
         self.replication = LazyService(
             self._create_replication,
             is_needed=self._needs_replication,
-            has_stored_state=lambda: daemon.failover.failover_loop.store.has_replication(),  # noqa: PLW0108 - created later
+            has_stored_state=self._has_replication_state,
             wakes_on=("failover",),
         )
         self.log_forwarding = LazyService(
@@ -261,6 +261,12 @@ class ServiceRegistry:
             hubs=self._daemon.reconciler.puller.hubs,
             claim=self.claim_download,
             emit_event=self._daemon.agent.emit_event,
+        )
+
+    def _has_replication_state(self) -> bool:
+        store = self._daemon.failover.failover_loop.store
+        return store.has_replication() or store.disk.exists(
+            replication_triggers.HANDOVERS_FILE_NAME
         )
 
     def _needs_replication(self) -> bool:

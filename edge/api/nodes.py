@@ -13,6 +13,7 @@ from edge.api import doc
 from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus
+from edge.model.handovers import Handover
 from edge.model.replication import CopyStatus, DataStatus, EpochStatus, TailStatus
 from edge.names import Counter
 
@@ -62,6 +63,10 @@ class EpochStatusRow(EpochStatus, frozen=True, forbid_unknown_fields=False):
 
 class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
     """A diverged volume with the last ``lag`` seconds of writes before a takeover."""
+
+
+class HandoverRow(Handover, frozen=True, forbid_unknown_fields=False):
+    """A move of data between two device IDs. The state `accepted` is the target's receipt."""
 
 
 class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
@@ -125,6 +130,9 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         doc("replicated and moving volumes; null if the device is too old to move any"),
     ] = None
     tails: Annotated[tuple[TailStatusRow, ...], doc("the newest tails that takeovers left")] = ()
+    handovers: Annotated[
+        tuple[HandoverRow, ...] | None, doc("recent moves of data; null if they are not recorded")
+    ] = None
     cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
     problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()

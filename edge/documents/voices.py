@@ -8,6 +8,7 @@ from edge import model
 from edge.documents.base import Document, Id, SecretNames, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
+from edge.model.handovers import REPORTED_HANDOVERS_MAX, Handover, ReleasedJob
 from edge.model.replication import REPORTED_TAILS_MAX, DataStatus, TailStatus
 from edge.model.value import INFORMATIONAL
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short
@@ -88,6 +89,13 @@ class Report(Document, frozen=True, tag="report"):
         tuple[TailStatus, ...], Meta(max_length=REPORTED_TAILS_MAX), INFORMATIONAL
     ] = ()
     """The newest tails that takeovers have left on the device."""
+    handovers: Annotated[
+        tuple[Handover, ...], Meta(max_length=REPORTED_HANDOVERS_MAX), INFORMATIONAL
+    ] = ()
+    """The recent moves of data from and to the device."""
+    released_jobs: Annotated[
+        tuple[ReleasedJob, ...], Meta(max_length=REPORTED_HANDOVERS_MAX), INFORMATIONAL
+    ] = ()
     missing_rollbacks: Annotated[
         tuple[Name, ...], Meta(max_length=REPORTED_DOCUMENTS_MAX), Since(10)
     ] = ()
@@ -152,7 +160,11 @@ class Assignment(Document, frozen=True, tag="assignment"):
     last_report_at: Annotated[Seconds, Since(11)] = 0.0
     """If ``ahead``: when the hub had last received a report from the device, by the hub's clock."""
     former_deployments: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(11)] = ()
-    """If ``ahead``: unassigned deployments that an earlier bundle may have delivered."""
+    """If ``ahead``: unassigned deployments that an earlier bundle may have delivered.
+
+    Otherwise: the attempts of its jobs at other sites (`edge.runs.attempts.encode_names`). A new
+    field would make the stored assignment unreadable after the rollback of an upgrade.
+    """
     upgrade: Annotated[UpgradePermit | None, Since(11)] = None
     """Set only while the device's wave of an upgrade is open and the device has not finished."""
 

@@ -22,6 +22,7 @@ from edge.api.nodes import (
     DataStatusRow,
     DeviceProblemRow,
     FactsRow,
+    HandoverRow,
     JobRow,
     NeighbourRow,
     NodeRow,
@@ -37,6 +38,7 @@ from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced, cdi
 from edge.replicated_data import replicating_workload
+from edge.site_features import TRANSITIONS_FEATURE
 from edge.text_utils import join_truncated
 from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
@@ -110,6 +112,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         held={each.stream: each.version for each in device.held},
         joined_at=view.join_time(device),
         version=device.agent_version,
+        handovers=_handovers(device),
         former_slots=tuple(view.former_slots.get(device.name, ())),
         upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,
     )
@@ -159,6 +162,13 @@ def _data_rows(data: tuple[DataStatus, ...] | None) -> tuple[DataStatusRow, ...]
     if not data:
         return None if data is None else ()
     return convert(to_builtins(data), tuple[DataStatusRow, ...])
+
+
+def _handovers(device: DeviceStatus) -> tuple[HandoverRow, ...] | None:
+    """A report that was shortened has neither conditions nor handovers."""
+    if device.latest is None or not {TRANSITIONS_FEATURE, conditions.FEATURE} <= {*device.features}:
+        return None
+    return tuple(HandoverRow(**structs.asdict(each)) for each in device.latest.report.handovers)
 
 
 def _tails(device: DeviceStatus) -> tuple[TailStatusRow, ...]:

@@ -616,7 +616,8 @@ def _last_finished_run(current: CurrentPlacement, previous: PreviousPlacements, 
     nodes = previous.get(slot, {})
     holders = (current.statuses[each] for each in nodes if each in current.statuses)
     replicas = (status for holder in holders for status in holder.replicas)
-    ended = (status.ended for status in replicas if status.slot == slot)
+    reported = [status.ended for status in replicas if status.slot == slot and status.ended]
+    ended = reported or [place.ended for place in nodes.values()]  # it may leave before a report
     return max([current.finished_runs.get(slot, 0), *ended])
 
 
@@ -653,6 +654,10 @@ def _changed_assignments(
     current: CurrentPlacement,
     contents: Mapping[NodeName, list[ReplicaPlace]],
 ) -> Iterable[Assignment]:
+    owners = current.slot_owners
+    released = moves.find_released_runs(
+        current.statuses.values(), lambda slot: owners[slot].node if slot in owners else ""
+    )
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
         readable = (e for e in contents.get(name, ()) if _can_read_id(status, e.slot))
@@ -673,6 +678,7 @@ def _changed_assignments(
             term=desired.term,
             seq=max(last.seq if last else 0, floor) + 1,
             replicas=replicas,
+            former_deployments=moves.handed_attempts(status, replicas, released, last),
             upgrade=permit,
         )
         latest = status.latest

@@ -9,15 +9,16 @@
   causes no outage. Other replicas move at once, because two copies may be worse than none.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import control_labels
 from edge.conditions import FAILING_STATES
-from edge.documents import Deployment
+from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
+from edge.model.handovers import RunAttempts
 from edge.names import FACT_PREFIX, Slot, deployment_of, matches_site, site_and_number, workload_of
 from edge.placement import (
     colocation,
@@ -29,9 +30,14 @@ from edge.placement import (
 )
 from edge.placement.replica_counts import ReplicaCounts
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.runs import attempts
+from edge.site_features import TRANSITIONS_FEATURE
 from hub.fleet.devices import DeviceStatus
 
 WorkloadSpec = tuple[Deployment, Workload]
+ReleasedRuns = dict[str, list[tuple[str, RunAttempts]]]
+"""Replica ID → the counts of a job's attempts, each with the site that reports it."""
+HANDED_RUNS_MAX = 1024  # the limit of `Assignment.former_deployments`
 
 
 class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
@@ -193,6 +199,37 @@ def stays_until_replaced(
     if successor and _is_failing(node, place.slot) and _is_failing(successor, place.slot):
         return False  # it serves nobody, and would keep its whole group running twice
     return successor is None or not _is_healthy(successor, place.slot, deployment.version)
+
+
+def find_released_runs(
+    devices: Iterable[DeviceStatus], last_owner: Callable[[Slot], str]
+) -> ReleasedRuns:
+    """Return the attempts that drained devices and last owners report; no other device counts."""
+    released: ReleasedRuns = {}
+    for device in devices:
+        if device.latest is None or device.is_revoked:
+            continue
+        for job in device.latest.report.released_jobs:
+            if device.scheduling == "drained" or last_owner(Slot(job.slot)) == device.name:
+                released.setdefault(job.slot, []).extend((device.site, e) for e in job.runs)
+    return released
+
+
+def handed_attempts(
+    target: DeviceStatus,
+    places: Iterable[ReplicaPlace],
+    released: ReleasedRuns,
+    last: Assignment | None,
+) -> tuple[str, ...]:
+    """Encode the attempts that a device's jobs had at other sites, which its voters lack."""
+    before = last.former_deployments if last else ()
+    if not (released or before) or TRANSITIONS_FEATURE not in target.features:
+        return ()
+    names = []
+    for slot in (each.slot for each in places if each.term > 1 and "~" not in each.slot):
+        remote = (run for site, run in released.get(slot, ()) if site != target.site)
+        names += attempts.encode_names(slot, (*remote, *attempts.decode_names(slot, before)))
+    return tuple(names[:HANDED_RUNS_MAX])
 
 
 def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:

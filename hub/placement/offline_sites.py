@@ -82,4 +82,5 @@ def deployment_names(assignments: Iterable[Assignment]) -> set[str]:
         name
         for each in assignments
         for name in (*each.former_deployments, *(place.deployment for place in each.replicas))
+        if each.ahead or name not in each.former_deployments
     }

@@ -11,6 +11,7 @@ from msgspec import Struct, structs
 
 from edge.model import Port, Workload
 from edge.model.folders import Folder
+from edge.model.handovers import RunAttempts
 from edge.names import DeploymentName, Slot, WorkloadName
 
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
@@ -40,6 +41,8 @@ class OtherRuns(Struct, frozen=True, kw_only=True):
     """The last run, if it failed with no retries left; identified as in `ReplicaStatus.ended`."""
     unsaved_until: int = 0
     """Runs that were scheduled up to this time may have finished before a power cut."""
+    attempts: tuple[RunAttempts, ...] = ()
+    """What the hub has passed on from other sites."""
 
 
 class TriggerMessage(Struct, frozen=True, kw_only=True):

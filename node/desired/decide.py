@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 WINDOW_HOLD = Hold("window", "blocks update", "waiting for the maintenance window")
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
+HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")
 
 
 class DataDecision(Struct, frozen=True, kw_only=True):
@@ -50,6 +51,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """Replica ID → the revision whose one-time jobs have their output in the data already."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data is on a neighbour, so that the hub may move them."""
+    in_handover: frozenset[str] = frozenset()
+    """The replicas that have stopped for a move, and are not yet healthy on its target."""
     standby: frozenset[str] = frozenset()
     """The replicas whose data this device has a copy of."""
     stored: frozenset[str] = frozenset()
@@ -221,6 +224,8 @@ def _add_replicas(
             before, chosen, revisions, inputs.observed, inputs.site.readiness
         )
         hold = hold or _secret_hold(before, place, inputs)
+        if slot in inputs.site.data.in_handover and place.version > before.version:
+            hold = hold or HANDOVER_HOLD
         if hold is None and _needs_permit(place, inputs):
             state.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD

@@ -18,6 +18,7 @@ from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
 from edge.names import Slot, deployment_of
 from edge.placement.replica_revisions import is_superseded
+from edge.runs import attempts
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.containers.replica import OtherRuns
@@ -34,6 +35,7 @@ from node.failover.claims import (
 )
 from node.failover.drains import DrainedReplicas
 from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
+from node.failover.history import NO_HISTORY
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
     FailoverEvent,
@@ -137,6 +139,7 @@ class FailoverLoop:
     site_config: SiteConfig = field(init=False)
     failover: FailoverStateMachine = field(init=False)
     permits: UpdatePermitExchange = field(init=False)
+    drained: DrainedReplicas = field(init=False)
     downtime: "DowntimeExchange | None" = None
     """None until a device of the site plans a downtime, to save memory."""
     data: DataRules | None = None
@@ -150,7 +153,6 @@ class FailoverLoop:
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
-    _drained: DrainedReplicas = field(init=False)
     _successors: SuccessorTracker = field(init=False)
     _faults: GossipPublisher = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
@@ -193,7 +195,7 @@ class FailoverLoop:
         self._moving = MovingData(me=me, gossip=GossipPublisher(self.mesh))
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
-        self._drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
+        self.drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
         leasing = self.failover.leasing
         self._successors = SuccessorTracker(self.agent, leasing, lambda: self.mesh.view, self.clock)
@@ -319,7 +321,7 @@ class FailoverLoop:
             self.request_report()
         self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
-        self._drained.announce(outcome.owned)
+        self.drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
         if not self._guarded.update(self.outcome):
             return now + RETRY_DELAY
@@ -355,7 +357,7 @@ class FailoverLoop:
         """Apply the state of data and dependencies, even if a decision cannot be saved."""
         old = self.agent.site_decision
         new = self.data.decision if self.data else old.data
-        data = replace(old.data, waits=new.waits, stops=new.stops)
+        data = replace(old.data, waits=new.waits, stops=new.stops, in_handover=new.in_handover)
         decision = replace(old, data=data, readiness=self._exchange_readiness(new))
         if decision != old:
             self._apply_to_agent(decision)
@@ -465,9 +467,8 @@ class FailoverLoop:
             versions={str(slot): each for slot, each in outcome.versions.items()},
             superseded=self._superseded_announcements(),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
-            handed_over=data.handed_over.union(self._drained.superseded(self.mesh.view), replaced),
+            handed_over=data.handed_over.union(self.drained.superseded(self.mesh.view), replaced),
         )
-        histories = {s: e for s, e in self._power_cuts.history.known.items() if s in outcome.owned}
         return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
@@ -476,15 +477,25 @@ class FailoverLoop:
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
-            other_runs={
-                str(slot): OtherRuns(failed=each.failed, unsaved_until=each.unsaved_until)
-                for slot, each in histories.items()
-            },
+            other_runs=self._other_runs(),
             notes={str(slot): each for slot, each in outcome.notes.items()},
             stopping=self.downtime.stopping(outcome.owned) if self.downtime else frozenset(),
             data=data,
             readiness=self._exchange_readiness(data),
         )
+
+    def _other_runs(self) -> dict[str, OtherRuns]:
+        assignment = self.agent.ledger.assignment
+        names = assignment.former_deployments if assignment else ()
+        runs = {}
+        for slot in self.outcome.owned:
+            history = self._power_cuts.history.known.get(slot, NO_HISTORY)
+            counts = attempts.decode_names(slot, names)
+            if counts or history != NO_HISTORY:
+                runs[str(slot)] = OtherRuns(
+                    failed=history.failed, unsaved_until=history.unsaved_until, attempts=counts
+                )
+        return runs
 
     def _apply_to_agent(self, decision: FailoverDecision) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""

@@ -19,6 +19,8 @@ from node.replication.primary import PrimaryRules
 
 MOVE_POLL_INTERVAL = 0.1
 POLL_INTERVAL = 1.0
+EXCLUSIVE_STEPS = frozenset({"stopping", "handed-over", "starting"})
+"""The steps of a move that an update waits for. The copying before them can take hours."""
 SUPERSEDED = "its volumes belong to a replica of a later revision"
 
 
@@ -58,6 +60,7 @@ def limit_replicas(
             if each.record and each.record.history.finished
         },
         handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
+        in_handover=frozenset(slot for slot, each in pairs if each.move in EXCLUSIVE_STEPS),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
     )

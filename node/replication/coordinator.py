@@ -20,6 +20,7 @@ from node.failover.models import FailoverInput
 from node.failover.state_store import REPLICATION_FILE_NAME
 from node.replication import (
     constraints,
+    handover_log,
     notices,
     offers,
     outdated,
@@ -31,6 +32,7 @@ from node.replication import (
     units,
 )
 from node.replication.constraints import DecidedUnit
+from node.replication.handover_log import HandoverLog
 from node.replication.inputs import RecordChange, RevisionInfo, UnitDecision, UnitInput
 from node.replication.link import LinkTracker
 from node.replication.machine import CANNOT_SAVE, UnitMachine
@@ -86,6 +88,10 @@ class DataCoordinator(Struct, kw_only=True):
     reserved: set[str] = field(default_factory=set)
     """The units that accept no sync, because an operator's command waits for them."""
     tail_log: TailLog = TailLog()
+    handovers: HandoverLog = HandoverLog()
+    _saved_handovers: HandoverLog = HandoverLog()
+    _handover_at: float = 0.0
+    """When a unit was last moving, or else when the daemon started."""
     _site: SiteObservation | None = None
     _units: SiteUnits = field(default_factory=SiteUnits)
     _regrouping: frozenset[str] = frozenset()
@@ -105,6 +111,9 @@ class DataCoordinator(Struct, kw_only=True):
             self.loop.agent.emit_event("damaged", REPLICATION_FILE_NAME, str(error))
         self.records = {each.unit.id: each for each in stored}
         self.tail_log = self.loop.store.disk.load(record_files.TAILS_FILE) or TailLog()
+        self.handovers = self.loop.store.disk.load(record_files.HANDOVERS_FILE) or HandoverLog()
+        self._saved_handovers = self.handovers
+        self._handover_at = self.loop.clock()
 
     @property
     def is_started(self) -> bool:
@@ -143,6 +152,7 @@ class DataCoordinator(Struct, kw_only=True):
                 del self.machines[name]
                 self.inputs.pop(name, None)
         decided = [self._step_unit(site, spec) for _, spec in sorted(specs.items())]
+        self._expire_handovers(now)
         self._announce()
         self.decision = constraints.limit_replicas(
             decided, loop.agent.assigned, loop.agent.replicas()
@@ -416,6 +426,7 @@ class DataCoordinator(Struct, kw_only=True):
         inputs = self._refresh_input(site, spec)
         name = spec.unit.id
         machine = self.machines[name]
+        self._log_handover(inputs)
         if not site.agent.observed.is_complete or name in self._regrouping:
             machine.decision = replace(UNDECIDED, stop=machine.decision.stop)
             return DecidedUnit(machine, inputs)
@@ -430,6 +441,7 @@ class DataCoordinator(Struct, kw_only=True):
                 break
             machine.decision = UNDECIDED
             inputs = self.inputs[name] = replace(inputs, record=result.record)
+            self._log_handover(inputs)
         if isinstance(machine.state, PrimaryRules) and inputs.local.is_running:
             copies = machine.state.list_copies(inputs)
             site.rules.leasing.record_copies(Slot(spec.anchors[0]), copies, site.now)
@@ -440,6 +452,26 @@ class DataCoordinator(Struct, kw_only=True):
         elif not machine.is_order_wanted(inputs):
             self.driver.cancel(spec.unit)
         return DecidedUnit(machine, inputs)
+
+    def _log_handover(self, inputs: UnitInput) -> None:
+        entries = handover_log.follow_role(self.handovers.entries, inputs)
+        if entries != self.handovers.entries:
+            self._handover_at = inputs.now
+            self._save_handovers(HandoverLog(entries, self.loop.agent.device.clock()))
+
+    def _expire_handovers(self, now: float) -> None:
+        if any(each.decision.move == "copying" for each in self.machines.values()):
+            self._handover_at = now  # a drain may still be waiting for all of its units
+        log = self.handovers
+        is_expired = log.is_expired(self.loop.agent.device.clock(), now - self._handover_at)
+        self._save_handovers(HandoverLog() if is_expired else log)
+
+    def _save_handovers(self, log: HandoverLog) -> None:
+        self.handovers = log
+        if log != self._saved_handovers:
+            with suppress(StoreError):  # the next step tries again
+                self.loop.store.disk.save(record_files.HANDOVERS_FILE, log if log.entries else None)
+                self._saved_handovers = log
 
     def _start(self, machine: UnitMachine, unit: Unit, order: Order) -> None:
         machine.order = order
@@ -501,7 +533,11 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _request_report(self, now: float) -> None:
         statuses = self.statuses()
-        essence = [*map(reporting.without_progress, statuses), *self.tail_statuses()]
+        essence = [
+            *map(reporting.without_progress, statuses),
+            *self.tail_statuses(),
+            *self.handovers.entries,
+        ]
         is_due = (
             any(each.copies for each in statuses) and now >= self._reported[1] + self.report_every
         )

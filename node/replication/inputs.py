@@ -55,6 +55,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     is_stopped: bool = False
     """Whether no container runs, and the reconciler has confirmed that it will start none."""
     is_healthy: bool = False
+    is_updating: bool = False
+    """Whether the container of a service is being replaced or started."""
     has_running_job: bool = False
     """Whether a job runs, or its container is being started or removed."""
     problem: str = ""

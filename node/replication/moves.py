@@ -21,6 +21,8 @@ MAX_COPIES = 3
 RECOPY_AFTER = 10.0
 PREPARATION_TIMEOUT = 1800.0
 """Seconds for which the target may pull images, and a job may keep running."""
+UPDATE_TIMEOUT = 60.0
+"""Seconds for which an update delays the stop, beyond the time to stop and start containers."""
 FINAL_SYNC_TIMEOUT = 600.0
 """Seconds for which the replicas may stay stopped, beyond their own time to stop."""
 
@@ -51,6 +53,7 @@ class Move(Struct, kw_only=True):
     _copies: int = 0
     _is_copied: bool = False
     _began_at: float = 0.0
+    _updating_since: float | None = None
     _next_at: float = 0.0
     _deadline: float = float("inf")
 
@@ -114,7 +117,19 @@ class Move(Struct, kw_only=True):
         self._next_at = 0.0
         self._deadline = float("inf")
 
+    def _awaits_update(self, inputs: UnitInput) -> bool:
+        """Return whether an update must finish first; a stop could cut its migration short."""
+        local = inputs.local
+        if not local.is_updating or local.problem or self.goal.cause != "request":
+            return False
+        if self._updating_since is None:
+            self._updating_since = inputs.now
+        limit = UPDATE_TIMEOUT + local.stop_time + local.start_time
+        return inputs.now < self._updating_since + limit
+
     def _stop_if_ready(self, inputs: UnitInput) -> None:
+        if self._awaits_update(inputs):
+            return
         notice = inputs.notice_of(self.target)
         local = inputs.local
         if notice and notice.is_prepared and not local.has_running_job:

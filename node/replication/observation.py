@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from edge import conditions
 from edge.conditions import FAILING_STATES
+from edge.model import ReplicaStatus
 from edge.names import Slot, deployment_of
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
@@ -212,6 +213,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_running=any(spec.uses_data(each.slot) for each in running),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
+            is_updating=any(_is_updating(statuses.get(e), places[e].version) for e in services),
             has_running_job=any(each.attempt is not None for each in running)
             or not observed.busy.isdisjoint(e for e, w in spec.workloads.items() if w.run),
             problem=next((e.reason or e.state for e in failing if e.slot in services), ""),
@@ -247,6 +249,12 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             has_healthy_revision=all(each and each.healthy for each in statuses),
             has_failed_revision=any(each and each.state in FAILING_STATES for each in statuses),
         )
+
+
+def _is_updating(status: ReplicaStatus | None, revision: int) -> bool:
+    if status is None or status.version < revision:
+        return True
+    return status.state in {"pulling", "stopping", "starting"} and not status.restarts
 
 
 def _follows_clients(replica: MovableReplica) -> bool:

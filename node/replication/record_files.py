@@ -16,8 +16,10 @@ from edge.errors import StoreError
 from edge.units import MIB
 from node.device.state_files import StateFile
 from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, FailoverStore
+from node.replication.handover_log import HandoverLog
 from node.replication.records import NO_HISTORY, UNKNOWN_DIVERGENCE, Divergence, UnitRecord
 from node.replication.tails import TailLog
+from node.replication.triggers import HANDOVERS_FILE_NAME
 
 RECORDS_FILE = StateFile(
     REPLICATION_FILE_NAME, list[UnitRecord], on_damage="raise", max_bytes=16 * MIB, is_split=True
@@ -27,6 +29,7 @@ FORKS_FILE = StateFile(
     "replication-forks.json", dict[str, Divergence], on_damage="ignore", order="deterministic"
 )
 TAILS_FILE = StateFile("replication-tails.json", TailLog, on_damage="ignore")
+HANDOVERS_FILE = StateFile(HANDOVERS_FILE_NAME, HandoverLog, on_damage="ignore")
 
 
 def read_records(store: FailoverStore) -> list[UnitRecord]:

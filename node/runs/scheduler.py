@@ -17,8 +17,9 @@ from msgspec.structs import replace
 from edge import files
 from edge.errors import ConfigError, RuntimeFailure, StoreError
 from edge.events.details import DeviceEventFields
+from edge.model.handovers import ATTEMPTS_LIMIT, REPORTED_HANDOVERS_MAX, ReleasedJob, RunAttempts
 from edge.names import Slot, deployment_of
-from edge.runs import dependencies
+from edge.runs import attempts, dependencies
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
 from node.device.state_files import StateFile, StateFolder
@@ -54,6 +55,8 @@ DAMAGED_FILE_SUFFIX = ".damaged"
 INBOX_FOLDER = "messages"
 BOOT_ID_FILE_SUFFIX = ".boot"
 """The suffix of the file that stores the kernel's boot ID for a workflow step's last attempt."""
+INHERITED_FILE_SUFFIX = ".inherited"
+"""The suffix of the file with `JobConfig.inherited`; voters return it only to a new owner."""
 NOT_SUBSCRIBED_YET = "connecting to the MQTT broker"
 """A function is not ready before it has subscribed, because it would miss messages."""
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
@@ -95,6 +98,7 @@ class JobScheduler(Struct, kw_only=True):
     _swept_for: set[str] | None = None
     """The set of deployments for which the last cleanup found nothing to delete."""
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
+    _inherited: dict[Slot, tuple[RunAttempts, ...]] = field(default_factory=dict)
     _inboxes: dict[Slot, FunctionInbox] = field(default_factory=dict)
     _refused: set[Slot] = field(default_factory=set)
     """The jobs whose run history could not be written to disk."""
@@ -194,7 +198,50 @@ class JobScheduler(Struct, kw_only=True):
         self._raise_if_cancelled(slot)
         job = self._jobs.get(slot)
         run = self.history(slot).unfinished_run if job and job.is_strict else None
-        return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
+        if run is None:
+            return ""
+        counts = self._count_attempts(slot)
+        return voter_notes.encode_attempt_started(run.name, run.attempts + 1, counts)
+
+    def released_jobs(self, slots: Iterable[str]) -> tuple[ReleasedJob, ...]:
+        """Return the attempts of the jobs among some drained replicas, for their next devices."""
+        jobs = (ReleasedJob(slot=each, runs=self._count_attempts(Slot(each))) for each in slots)
+        return tuple(each for each in jobs if each.runs)[-REPORTED_HANDOVERS_MAX:]
+
+    def _count_attempts(self, slot: Slot) -> tuple[RunAttempts, ...]:
+        own = (
+            RunAttempts(
+                run=attempts.run_id(e.name),
+                attempts=min(e.attempts, ATTEMPTS_LIMIT - 1),
+                is_done=e.state == "done",
+            )
+            for e in self.history(slot).runs
+        )
+        return self._merge_attempts((*self._inherited_attempts(slot), *own))
+
+    def _merge_attempts(self, counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
+        """Drop the runs from a wrong clock, which would displace the last scheduled one."""
+        latest = max(self.wall(), self.floor()) + state_machine.MAX_CLOCK_BACKWARD_JUMP
+        return attempts.merge(each for each in counts if each.run <= latest)
+
+    def _inherited_attempts(self, slot: Slot) -> tuple[RunAttempts, ...]:
+        if slot not in self._inherited:
+            self._inherited[slot] = self._state_folder().load(_inherited_file(slot)) or ()
+        return self._inherited[slot]
+
+    def _inherit_attempts(self, job: Replica) -> tuple[RunAttempts, ...]:
+        """Return what other devices have counted, and store it if the disk allows."""
+        if job.note is None or job.fills_volume:
+            return ()
+        note = voter_notes.parse_last_attempt(job.note)
+        known = self._inherited_attempts(job.slot)
+        noted = note.counts if note else ()
+        counts = self._merge_attempts((*known, *noted, *job.other_runs.attempts))
+        if counts != known:
+            with suppress(StoreError):  # no attempt can be recorded then, so none starts
+                self._state_folder().save(_inherited_file(job.slot), counts)
+                self._inherited[job.slot] = counts
+        return counts
 
     def _raise_if_cancelled(self, slot: Slot) -> None:
         """Refuse a start that would go unrecorded, or that another device may have made."""
@@ -261,6 +308,7 @@ class JobScheduler(Struct, kw_only=True):
         for slot in {*self._records, *self._inboxes}:
             if deployment_of(slot) not in active:
                 self._records.pop(slot, None)
+                self._inherited.pop(slot, None)
                 self._inboxes.pop(slot, None)
 
     def forget_job_runs(self, deployment: str, job: str) -> None:
@@ -341,6 +389,7 @@ class JobScheduler(Struct, kw_only=True):
                     # In a strict group, a job has a lease and a note whatever its revision.
                     is_strict=each.is_at_most_once or each.note is not None,
                     note=each.note,
+                    inherited=self._inherit_attempts(each),
                     next_message=number,
                     is_message_too_large=is_large,
                     trouble=self.troubles.get(each.slot, initial_trouble),
@@ -377,7 +426,9 @@ class JobScheduler(Struct, kw_only=True):
             last = result.record.last_run
             if job.is_strict and last and last.state == "done" and last.attempts:
                 # The job's next owner need not repeat this run.
-                self.record_note(slot, voter_notes.encode_run_finished(last.name, last.attempts))
+                counts = self._count_attempts(slot)
+                note = voter_notes.encode_run_finished(last.name, last.attempts, counts)
+                self.record_note(slot, note)
             self.wake_reconciler()  # later steps may be due now
             self._sweep(deployment_of(slot))
         for event in result.events:
@@ -496,6 +547,11 @@ def _record_file(slot: Slot) -> StateFile[JobRecord]:
         max_bytes=MAX_JOB_RECORD_BYTES,
         order="deterministic",
     )
+
+
+def _inherited_file(slot: Slot) -> StateFile[tuple[RunAttempts, ...]]:
+    name = _file(slot) + INHERITED_FILE_SUFFIX
+    return StateFile(name, tuple[RunAttempts, ...], on_damage="ignore")
 
 
 def _file(slot: Slot) -> str:

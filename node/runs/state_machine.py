@@ -6,6 +6,7 @@ Rules:
 - A start is on disk before the process exists (`record_attempt_started`). So a run never starts
   more than ``retries + 1`` times, despite crashes and power cuts. The exception is a job that may
   be a daemon (`JobConfig.may_be_daemon`): a reboot or an interruption resets its count.
+- For a ``strict`` job, the attempts that other devices have made of the same run count too.
 - Exit code 0 is success. Any other code, a timeout or an interruption is a failure, and
   is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
 - An attempt finishes in the revision that it started in, and the next uses the new one.
@@ -27,6 +28,8 @@ from msgspec.structs import replace
 
 from edge.events.details import DeviceEventFields
 from edge.model import MESSAGE_MAX, MIB, Run
+from edge.model.handovers import RunAttempts
+from edge.runs import attempts as run_attempts
 from edge.runs import schedule
 from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import Container, JobAttempt, OtherRuns
@@ -79,6 +82,8 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     is_strict: bool = False
     note: str | None = None
     """For an at-most-once job: its last attempt according to the lease quorum; None if unknown."""
+    inherited: tuple[RunAttempts, ...] = ()
+    """For an at-most-once job: the counts from its earlier devices."""
     next_message: int = 0
     """The sequence number of the next queued message that triggers the job, or 0."""
     is_message_too_large: bool = False
@@ -171,6 +176,7 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
         machine.open_message()
     elif job.runs_once_per_revision and not job.has_pending_steps:
         machine.run_once()
+    machine.count_inherited_attempts()
     return JobTransition(record=machine.record, events=tuple(machine.events))
 
 
@@ -300,13 +306,28 @@ class _StateMachine(Struct, kw_only=True):
         known = self.record.find_run(note.run)
         if known is not None and known.attempts >= note.attempts:
             return
-        run = known or JobRun(name=note.run, version=self.job.version)
         due_at = schedule.parse_run_time(note.run.partition("@")[2])
+        revision = 0 if due_at else run_attempts.run_id(note.run)
+        if revision not in {0, self.job.version}:
+            return  # it is counted if its revision returns
+        run = known or JobRun(name=note.run, version=self.job.version)
         state: RunState = "done" if note.is_over else "running"
         updated = replace(run, state=state, attempts=note.attempts, due_at=due_at)
         self._store_run(updated)
         if due_at:
             self.record = replace(self.record, handled=max(self.record.handled, due_at))
+
+    def count_inherited_attempts(self) -> None:
+        """Before a run starts, add the attempts that other devices have made."""
+        run = self.record.unfinished_run
+        if run is None or run.state != "due" or not self.job.inherited:
+            return
+        run_id = run_attempts.run_id(run.name)
+        count = next((each for each in self.job.inherited if each.run == run_id), None)
+        if count and count.is_done:
+            self._close(replace(run, state="done", attempts=count.attempts, reason=""))
+        elif count and count.attempts > run.attempts:
+            self._fail(replace(run, attempts=count.attempts), INTERRUPTED_REASON)
 
     def adopt(self) -> None:
         """Adopt a run that has a container but is missing from the record.
@@ -383,6 +404,8 @@ class _StateMachine(Struct, kw_only=True):
         run = self.record.find_run(name)
         if run is None:
             self._store_run(JobRun(name=name, version=job.version))
+        elif run.is_running_or_due:  # a run from the voters came in between
+            self._store_run(run)
         elif _is_resumable(run, job):
             self._store_run(replace(run, state="due", reason=INTERRUPTED_REASON))
 

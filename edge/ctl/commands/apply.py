@@ -36,6 +36,8 @@ from edge.ctl.options import (
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.errors import ConfigError
 from edge.text_utils import join_truncated, pluralise
 
@@ -109,6 +111,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             terminal.print_message(message)
         watched = change.watched_deploys
         _watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
+        _watch_deletions(fleet, change, DEFAULT_TIMEOUT if timeout is None else timeout)
         if address_error:
             raise CommandExit(address_error.code, "not all floating addresses are in effect")
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
@@ -178,6 +181,11 @@ def _confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
     elif change.deletions:
         names = join_truncated(each.name for each in change.deletions)
         raise CommandExit(ExitCode.FAILURE, f"cannot delete {names}: confirm with --yes")
+
+
+def _watch_deletions(fleet: Fleet, change: ChangeSet, timeout: float) -> None:
+    for tombstone in change.deletions:
+        watch.wait_for_deletion(fleet.hub, tombstone.name, tombstone.version, timeout)
 
 
 def _watch_deployments(

@@ -21,7 +21,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found, not_fou
 from edge.ctl.remote import call_client, targets
 from edge.ctl.rollout import move_checks
 from edge.ctl.rollout.move_checks import PlacementSnapshot
-from edge.ctl.waiting import moves, watch
+from edge.ctl.waiting import moves, receipts, watch
 from edge.ctl.waiting.deploy import Reassignment, deploy_steps
 from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.names import Slot, deployment_of
@@ -80,6 +80,10 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
                 return
             tracker = _request_data_move(fleet, rows, unit, source, target)
         tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
+        tracker.receipts = receipts.Receipts(
+            sources={slot: node for slot in unit for node in tracker.requests},
+            earlier=receipts.ended_handovers(rows.nodes),
+        )
         operation = Move(name=f"the move of {subject} to {target}", tracker=tracker)
         watch.wait_for_move(fleet.hub, operation, timeout)
     terminal.print_message(f"{subject}: moved to {target} with its data")

@@ -26,7 +26,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status, move_checks
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
-from edge.ctl.waiting import moves, watch
+from edge.ctl.waiting import moves, receipts, watch
 from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
 from edge.ctl.waiting.moves import MoveTracker
 from edge.documents import Node, Scheduling
@@ -179,6 +179,7 @@ def drain(
         versions = _submit_drain(fleet, devices, node_rows, modes, leave_data=leave_data)
         _describe_drain(snapshot, rows, modes, plan)
         if wait:
+            moving = (row for row in rows if row.slot in plan.moving and row.node in names)
             tracker = MoveTracker(
                 requests=versions,
                 moving={*plan.moving},
@@ -186,6 +187,10 @@ def drain(
                 staying=plan.staying,
                 unconfirmed=plan.unconfirmed,
                 old_failures=moves.failed_moves(node_rows, names),
+                receipts=receipts.Receipts(
+                    sources={row.slot: row.node for row in moving if row.wanted},
+                    earlier=receipts.ended_handovers(node_rows),
+                ),
             )
             operation = Drain(
                 tracker=tracker,

@@ -9,7 +9,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.addresses import pending_handovers
 from edge.ctl.waiting.moves import (
-    VOLUME_REPORT_TIMEOUT,
+    REPORT_TIMEOUT,
     FleetRows,
     MoveTracker,
     diverged_volumes,
@@ -25,6 +25,8 @@ from edge.trust import Ledger
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
 STRANDED_HINT = "keep the device, and see `edgectl volumes`"
+START_TIMEOUT = 30.0
+"""Seconds to wait for a replica without data to start elsewhere. It only causes a warning."""
 
 
 class Drain(Operation[FleetRows], kw_only=True):
@@ -46,8 +48,8 @@ class Drain(Operation[FleetRows], kw_only=True):
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         if self._diverged is None:
             self._diverged = diverged_volumes(rows.nodes)
+        moves = self.tracker.follow(rows, elapsed)
         if self._moved_at is None:
-            moves = self.tracker.follow(rows, elapsed)
             handovers = pending_handovers(rows.nodes, self.tracker.requests)
             is_finished = moves.is_finished and not handovers
             if why := self._superseded_reason(rows.nodes, is_finished=is_finished):
@@ -59,12 +61,17 @@ class Drain(Operation[FleetRows], kw_only=True):
             self._moved_at = elapsed
             self._staying = moves.problems
         left = [] if self.leaves_data else self._review_volumes(rows)
-        if self._unmoved and elapsed < self._moved_at + VOLUME_REPORT_TIMEOUT:
+        waited = elapsed - max(self._moved_at, self.hub_missed_at)
+        if (self._unmoved or self._lacks_receipt) and waited < REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
+        starting = list(self._starting_successors(rows.replicas))
+        if starting and waited < START_TIMEOUT:
+            return Progress("running", lines=starting, overtime=DEFAULT_TIMEOUT)
         names = self.tracker.requests
         unscheduled = drain_status.unscheduled_after_drain(self.before, rows.replicas, names)
         warnings = [f"warning: {e.slot} is not running anywhere: {e.reason}" for e in unscheduled]
         warnings += [f"warning: {volume.summary}" for volume in left]
+        warnings += [f"warning: not started yet: {each}" for each in starting]
         warnings += self._removal_warnings(rows.replicas)
         warnings += self._copy_warnings(rows.nodes)
         stranded = [] if self.leaves_data else list(self._stranded_writes(rows))
@@ -81,6 +88,19 @@ class Drain(Operation[FleetRows], kw_only=True):
     @property
     def _devices(self) -> str:
         return ", ".join(self.tracker.requests)
+
+    @property
+    def _lacks_receipt(self) -> bool:
+        return not self.leaves_data and bool({*self.tracker.unreceipted} - self._staying.keys())
+
+    def _starting_successors(self, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
+        """Describe the services that were healthy, and have yet to start on their next device."""
+        drained = self.tracker.requests
+        evicted = {e.slot for e in self.before if e.node in drained and e.healthy and not e.job}
+        for row in replicas:
+            is_successor = row.slot in evicted and row.wanted and row.node not in {"", *drained}
+            if is_successor and row.state in {"waiting", "pulling", "starting"} and not row.healthy:
+                yield f"{row.deployment}/{drain_status.format_replica(row)}"
 
     def _superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
         """Return how a later command has cancelled or changed the drain, or ""."""
@@ -155,17 +175,20 @@ class Drain(Operation[FleetRows], kw_only=True):
             moved = {each.slot for each in rows.replicas if each.wanted and each.node != row.name}
             kept = (e for e in row.data or () if e.role == "primary" and e.move != "handed-over")
             slots = moved & {slot for each in kept for slot in each.slots}
+            slots -= self.tracker.receipts.sources.keys()  # their receipts decide
             if slots and row.name in offline:
                 text = (
                     f"{row.name} is offline and has not reported handing over the data of"
                     f" {join_truncated(sorted(slots))}, so the latest writes may be only there"
                 )
-                yield text, is_retry or bool(slots & self.tracker.moving)
+                yield text, is_retry
 
     def _problem(self) -> str:
         if self._unmoved:
             problem = f"{join_truncated([each.name for each in self._unmoved])} did not move"
             return f"{problem}; keep the device, and run `edgectl doctor` for the remedies"
+        if self._lacks_receipt:
+            return self.tracker.receipt_problem
         if not self._staying:
             return ""
         advice = KEEPS_DATA_HINT if self.leaves_data else LEAVE_DATA_HINT

@@ -7,14 +7,15 @@ from msgspec import Struct, field
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
+from edge.ctl.waiting.receipts import Receipts
 from edge.model.replication import DataStatus
 from edge.placement.data_moves import is_diverged_volume
 from edge.text_utils import join_truncated, names_by_reason
 
 REFUSAL_TIMEOUT = 10.0
 """Seconds to wait for a device to confirm a predicted refusal with its own reason."""
-VOLUME_REPORT_TIMEOUT = 10.0
-"""Seconds for a device to report that it no longer has the volumes that it moved."""
+REPORT_TIMEOUT = 20.0
+"""Seconds after a move for its devices to report their records and volumes, despite a restart."""
 STEP_MESSAGES = {
     "copying": "copying data from {node} to {target}",
     "stopping": "stopping on {node} to copy the last changes",
@@ -62,8 +63,9 @@ class MoveTracker(Struct, kw_only=True):
 
     Their `request` alone does not identify them: drains and revisions are numbered separately.
     """
-    detours: set[str] = field(default_factory=set)
-    """The devices that ran a replica on its way to `target`, after a drain or a failover."""
+    receipts: Receipts = field(default_factory=Receipts)
+    unreceipted: Collection[str] = ()
+    """The moving replicas without a receipt, as of the last call of `follow`."""
 
     def review(
         self, nodes: Iterable[NodeRow], replicas: Sequence[ReplicaRow], elapsed: float
@@ -101,23 +103,23 @@ class MoveTracker(Struct, kw_only=True):
         )
 
     def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
-        """Like `review`, but ignore the devices' reports if no data is expected to move."""
-        if self.target and self.requests:
-            running = (e for e in rows.replicas if e.slot in self.moving and e.wanted and e.healthy)
-            self.detours.update(each.node for each in running if each.node != self.target)
+        """Like `review`, and check the receipts. Without data to move, devices are ignored."""
         nodes = rows.nodes if self.moving or self.unconfirmed else ()
-        return self.review(nodes, rows.replicas, elapsed)
+        progress = self.review(nodes, rows.replicas, elapsed)
+        sources = self.receipts.sources
+        for row in (each for each in nodes if each.name in self.requests):
+            originals = (s for e in row.data or () if e.role == "primary" for s in e.slots)
+            sources |= dict.fromkeys(self.moving.intersection(originals) - sources.keys(), row.name)
+        missing = self.receipts.missing(nodes, rows.replicas, elapsed)
+        self.unreceipted = sorted({*missing} - progress.problems.keys())
+        return progress
 
-    def has_source_kept_data(self, rows: FleetRows) -> bool:
-        """Return whether a source device still has the data, as after a failover during a move."""
-        left = (row.data_left_on for row in rows.replicas if row.slot in self.moving)
-        sources = self.requests.keys() | self.detours
-        return not sources.isdisjoint(left) or any(
-            data.role == "primary" and data.move != "handed-over"
-            for row in rows.nodes
-            for data in row.data or ()
-            if row.name in sources and self.moving.intersection(data.slots)
-        )
+    @property
+    def receipt_problem(self) -> str:
+        slots = join_truncated(self.unreceipted)
+        sources = join_truncated(sorted({self.receipts.sources[e] for e in self.unreceipted}))
+        problem = f"{slots} changed device without a receipt for the last writes on {sources}"
+        return f"{problem}; keep {sources}, and see `edgectl volumes`"
 
     def _may_succeed(self, status: DataStatus) -> bool:
         """Return whether a move is running, unless it looks for a target that cannot exist."""
@@ -156,35 +158,22 @@ class Move(Operation[FleetRows], kw_only=True):
     name: str
     tracker: MoveTracker
     _moved_at: float | None = None
-    _unsettled_until: float = 0.0
-    """A source that returns with the data needs time to report it, or that it has diverged."""
-    _diverged: set[str] | None = None
-    """The source's diverged volumes at the first poll. A new one has writes that did not move."""
 
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         moves = self.tracker.follow(rows, elapsed)
-        sources = [row for row in rows.nodes if row.name in self.tracker.requests]
-        diverged = diverged_volumes(sources)
-        if self._diverged is None:
-            self._diverged = diverged
-        has_kept_data = self.tracker.has_source_kept_data(rows)
-        if has_kept_data and not all(row.reporting for row in sources):
-            self._unsettled_until = elapsed + VOLUME_REPORT_TIMEOUT
         if not moves.is_finished:
+            self._moved_at = None
             return Progress("running", lines=moves.lines, is_active=moves.is_active)
         if moves.problems:
             why = "; ".join(sorted(set(moves.problems.values())))
             return Progress("failed", f"cannot finish {self.name}: {why}")
-        if diverged <= self._diverged and not has_kept_data:
-            if elapsed < self._unsettled_until:
-                return Progress("running", overtime=DEFAULT_TIMEOUT)
+        if not self.tracker.unreceipted:
             return Progress("done")
         if self._moved_at is None:
             self._moved_at = elapsed
-        if elapsed < self._moved_at + VOLUME_REPORT_TIMEOUT:
+        if elapsed < max(self._moved_at, self.hub_missed_at) + REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
-        why = "it runs there, but its former device has not reported handing over the data"
-        return Progress("failed", f"cannot finish {self.name}: {why}; see `edgectl volumes`")
+        return Progress("failed", f"cannot finish {self.name}: {self.tracker.receipt_problem}")
 
     @property
     def subject(self) -> str:

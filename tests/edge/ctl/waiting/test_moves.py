@@ -113,7 +113,7 @@ def test_only_an_explicit_timeout_ends_the_wait_for_an_active_move(
     )
     hub = SimpleNamespace(
         replicas=lambda: [row(DB, "n1" if sum(slept) < 600 else "n2")],
-        nodes=lambda: [node("n1", status(move if sum(slept) < 600 else ""))],
+        nodes=lambda: [node("n1", status(move))] if sum(slept) < 600 else [node("n1"), node("n2")],
     )
     if is_timed_out:
         with pytest.raises(CommandExit) as raised:
@@ -185,9 +185,11 @@ def test_a_drain_warns_if_it_leaves_no_complete_copy(replicate, moving, ages, wa
 
 def test_first_report_of_a_source_that_was_lost_with_the_data_does_not_finish_a_move():
     move = Move(name="the move", tracker=drain(target="n2"))
+    target = node("n2")
 
     def state(source, elapsed):
-        return move.progress(FleetRows(replicas=[row(DB, "n2")], nodes=[source]), elapsed).state
+        rows = FleetRows(replicas=[row(DB, "n2")], nodes=[source, target])
+        return move.progress(rows, elapsed).state
 
     assert state(node("n1", status("copying"), reporting=False), 0.0) == "running"
     assert state(node("n1"), 1.0) == "running"

@@ -1,0 +1,88 @@
+"""Checks the devices' records for proof that data has arrived (`edge.model.handovers`)."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.waiting.legacy_receipts import InferredReceipts, lacks_records
+from edge.model.handovers import Handover
+
+RecordsByDevice = Mapping[str, Sequence[Handover]]
+
+
+class Receipts(Struct, kw_only=True):
+    """The handovers that one command waits for."""
+
+    sources: dict[str, str] = {}
+    """Replica ID → the name of the device that had its data."""
+    earlier: frozenset[str] = frozenset()
+    """The last syncs of the handovers that had ended before the command."""
+    _inferred: dict[str, InferredReceipts] = {}
+
+    def missing(
+        self, nodes: Sequence[NodeRow], replicas: Iterable[ReplicaRow], elapsed: float
+    ) -> Iterator[str]:
+        """Yield the assigned replicas whose device is not known to have the source's data."""
+        by_name = {row.name: row for row in nodes}
+        assigned = sorted((e for e in replicas if e.wanted and e.node), key=lambda row: row.term)
+        owners = {row.slot: row for row in assigned if row.slot in self.sources}
+        for slot, replica in owners.items():
+            source = by_name.get(self.sources[slot])
+            owner = by_name.get(replica.node)
+            if source is None or owner is None:
+                yield slot
+                continue
+            site = [row for row in nodes if row.site == source.site]
+            records: RecordsByDevice = {row.id: self._new_records(row, slot) for row in site}
+            if slot in self._inferred or any(map(lacks_records, site)):
+                inferred = self._inferred.setdefault(slot, InferredReceipts())
+                records = {owner.id: inferred.infer(source, replica, by_name, elapsed)}
+            if last_recipient(records, source.id) != owner.id:
+                yield slot
+
+    def _new_records(self, row: NodeRow, slot: str) -> list[Handover]:
+        return [e for e in row.handovers or () if slot in e.slots and e.sync not in self.earlier]
+
+
+def ended_handovers(nodes: Iterable[NodeRow]) -> frozenset[str]:
+    """Return the value of `Receipts.earlier`. A command may join a handover that is in progress."""
+    known = set()
+    running = set()
+    for row in nodes:
+        leaving = {slot for each in row.data or () if each.hand_to for slot in each.slots}
+        for entry in row.handovers or ():
+            known.add(entry.sync)
+            is_leaving = entry.state == "completed" and leaving.intersection(entry.slots)
+            if entry.state == "released" or is_leaving:
+                running.add(entry.sync)
+    return frozenset(known - running)
+
+
+def last_recipient(records: RecordsByDevice, source: str) -> str:
+    """Return the device at the end of a chain of receipts, or "" if the chain is broken."""
+    visited = set()
+    holder = source
+    while holder not in visited:
+        visited.add(holder)
+        release = next((each for each in records.get(holder, ()) if each.source == holder), None)
+        receipt = next(_receipts(records, holder, release), None)
+        if receipt is None:
+            has_kept_data = release is None or release.state == "cancelled"
+            return holder if has_kept_data and holder != source else ""
+        holder = receipt.target
+    return ""
+
+
+def _receipts(
+    records: RecordsByDevice, source: str, release: Handover | None
+) -> Iterator[Handover]:
+    """Yield the valid receipts for a device's data. Its own record may not have reached the hub."""
+    state = release.state if release else "released"
+    for device, entries in records.items():
+        for entry in entries:
+            is_receipt = (entry.source, entry.target, entry.state) == (source, device, "accepted")
+            is_last_sync = release is None or release.sync == entry.sync
+            is_final = state == "completed" or (state == "released" and not entry.was_source_away)
+            if is_receipt and is_last_sync and is_final:
+                yield entry

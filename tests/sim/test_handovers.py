@@ -1,0 +1,192 @@
+"""Drains and moves that are disturbed by restarts, failovers, updates and further moves."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from edge.sim.simulation import Simulation
+from tests.sim import test_commands
+from tests.sim.data_helpers import running
+from tests.sim.test_commands import CRASH, SERVICE, deploy, run
+
+pytestmark = pytest.mark.long
+world = test_commands.world
+PLAIN = SERVICE | {"volumes": ["data:/data"], "failover": "none"}
+REPLICATED = PLAIN | {"failover": "strict", "replicate": {"every": "10s"}}
+JOB = {"image": SERVICE["image"], "run": {"retries": 2}, "failover": "strict"}
+COMMANDS = ["node drain n1 --wait", "move shop/db.1 --to n2"]
+
+
+def when(world: Simulation, condition: Callable[[], object], action: Callable[[], None]) -> None:
+    if condition():
+        action()
+    else:
+        world.kernel.after(0.005, lambda: when(world, condition, action))
+
+
+def begin_deploy(world: Simulation, workloads: dict, **settings: object) -> None:
+    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
+    Path("shop.toml").write_text(text)
+    assert run(world, "deploy shop.toml --yes --timeout 1s") == ExitCode.TIMED_OUT
+
+
+def roles(world: Simulation, node: str) -> set[str]:
+    data = world.nodes[node].daemon.site.data
+    return {each.role for each in data.records.values()} if data else set()
+
+
+def starts(world: Simulation, revision: int) -> list[str]:
+    runs = (each for each in world.container_runs if each.attempt)
+    return [each.node for each in runs if each.attempt.run.endswith(f"@r{revision}")]
+
+
+def has_all_rows(world: Simulation, node: str) -> bool:
+    return set().union(*world.oracle.rows.values()) <= world.nodes[node].storage.all_rows()
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("db", [PLAIN, REPLICATED], ids=["plain", "replicated"])
+@pytest.mark.parametrize("step", [("n1", "released"), ("n2", "promoting"), ("n2", "primary")])
+def test_handover_succeeds_although_everything_restarts(world, command, db, step) -> None:
+    def restart() -> None:
+        world.hub.restart()
+        for node in world.nodes.values():
+            node.restart_daemon()
+
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    when(world.run_for(5), lambda: step[1] in roles(world, step[0]), restart)
+    assert run(world, command) == ExitCode.OK
+    assert world.nodes["n3"].starts == 2
+    assert running(world) == ["n2"]
+    assert has_all_rows(world, "n2")
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_receipt_suffices_if_the_source_is_lost_after_its_last_sync(world, command) -> None:
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": PLAIN}) == ExitCode.OK
+    when(world, lambda: "promoting" in roles(world, "n2"), world.nodes["n1"].kill_daemon)
+    assert run(world, command) == ExitCode.OK
+    assert has_all_rows(world, "n2")
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_late_start_from_a_cancelled_sync_is_no_handover(world, command) -> None:
+    """The hub has seen the source hand the data over, but not that it took the data back."""
+    uplink = network.links_of_host("n2", [network.BROKER, network.HUB, "n3"])
+    db = PLAIN | {"failover": "available", "replicate": {"every": "10s", "failover_after": "60s"}}
+
+    def is_release_reported() -> bool:
+        return any(e.hand_to for r in world.hub.state.reports.values() for e in r.report.data)
+
+    def lose_contact() -> None:
+        others = [network.BROKER, network.HUB, "n2", "n3"]
+        world.network.cut_links((*network.links_of_host("n1", others), *uplink))
+        world.kernel.after(45.0, lambda: world.network.restore_links(uplink))
+
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    when(world.run_for(15), is_release_reported, lose_contact)
+    code = run(world, command)
+    assert not has_all_rows(world, "n2")
+    assert code == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_earlier_owner_stops_although_the_drained_device_has_restarted(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    world.run(20).nodes["n1"].cut_power()
+    assert run(world.run(50), "node drain n2 --wait") == ExitCode.OK
+    world.nodes["n2"].restart_daemon()
+    world.run_for(5).nodes["n1"].boot()
+    assert running(world.run_for(20)) == ["n3"]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_drained_replica_stops_after_an_uncordon_and_a_restart(world) -> None:
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    world.run(20).nodes["n2"].freeze_daemon(30.0)
+    assert run(world, "node drain n1") == ExitCode.OK
+    assert run(world.run_for(1), "node uncordon n1") == ExitCode.OK
+    world.nodes["n1"].restart_daemon()
+    assert len(running(world.run_for(30))) == 1
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_drain_waits_until_a_strict_successor_has_started(world) -> None:
+    assert deploy(world, {"db": SERVICE | {"failover": "strict"}}) == ExitCode.OK
+    world.nodes["n2"].freeze_daemon(world.kernel.now + 8)
+    assert run(world, "node drain n1 --wait") == ExitCode.OK
+    assert running(world) == ["n2"]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1, "c": 1}], indirect=True)
+@pytest.mark.parametrize("failover", ["strict", "none"])
+def test_second_quick_drain_does_not_repeat_a_finished_job(world, failover) -> None:
+    assert deploy(world, {"job": JOB | {"failover": failover}}) == ExitCode.OK
+    world.nodes["n2"].freeze_daemon(world.kernel.now + 6)
+    assert run(world, "node drain n1") == ExitCode.OK
+    assert run(world.run_for(2), "node drain n2 --wait") == ExitCode.OK
+    assert starts(world.run_for(20), 1) == ["n1"]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1, "c": 1}, {"a": 3}], indirect=True)
+def test_strict_job_takes_its_attempts_along(world) -> None:
+    def wait_for_start(count: int) -> str:
+        for _ in range(60):
+            if len(starts(world.run_for(1), 1)) >= count:
+                break
+        return starts(world, 1)[-1]
+
+    begin_deploy(world, {"job": JOB | CRASH})
+    for count in (1, 2):
+        assert run(world, f"node drain {wait_for_start(count)} --wait") == ExitCode.OK
+    assert sorted(starts(world.run_for(60), 1)) == ["n1", "n2", "n3"]
+
+
+def test_prune_waits_until_the_replicas_have_stopped(world) -> None:
+    Path("fleet").mkdir()
+    Path("fleet/fleet.toml").write_text('set = "shops"')
+    for name in ("shop", "till"):
+        manifest = {"name": name, "workload": {"db": SERVICE | {"failover": "none"}}}
+        Path(f"fleet/{name}.toml").write_text(toml.format_manifest(manifest))
+    assert run(world, "apply fleet --yes") == ExitCode.OK
+    Path("fleet/till.toml").unlink()
+    for node in world.nodes.values():
+        node.freeze_daemon(world.kernel.now + 5)
+    assert run(world, "apply fleet --prune --yes") == ExitCode.OK
+    assert [each.slot for each in world.container_runs if each.is_running] == ["shop/db.1"]
+
+
+def test_drain_does_not_stop_a_container_that_an_update_is_starting(world) -> None:
+    def start_slowly() -> None:
+        world.container_runs[1].ready_at += 25.0
+
+    db = PLAIN | {"health": SERVICE["health"] | {"start_period": "40s"}}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    when(world, lambda: world.container_runs[1:], start_slowly)
+    begin_deploy(world, {"db": db | {"env": {"BUILD": "2"}}})
+    assert run(world, "node drain n1 --wait") == ExitCode.OK
+    _, updated, moved = world.container_runs
+    assert (updated.node, updated.version, moved.version) == ("n1", 2, 2)
+    assert updated.ready_at < updated.ended_at
+
+
+def test_update_waits_until_a_moved_replica_is_healthy(world) -> None:
+    def update() -> None:
+        world.container_runs[1].ready_at += 4.0
+        manifest = {"name": "shop", "workload": {"db": PLAIN | {"env": {"BUILD": "2"}}}}
+        Path("shop.toml").write_text(toml.format_manifest(manifest))
+        test_commands.run_later(world, "deploy shop.toml --yes", 0.0)
+
+    assert deploy(world, {"db": PLAIN}) == ExitCode.OK
+    when(world, lambda: world.container_runs[1:], update)
+    assert run(world, "node drain n1 --wait") == ExitCode.OK
+    _, moved, updated = world.run_for(15).container_runs
+    assert moved.ready_at < moved.ended_at
+    assert (updated.node, updated.version, updated.is_running) == (moved.node, 2, True)
