@@ -6,6 +6,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import fanout, volumes
@@ -17,8 +18,10 @@ from edge.ctl.waiting import loop
 from edge.ctl.waiting.operation import BestEffort
 from edge.ctl.waiting.stability import SETTLE_AFTER_RESTART_SECONDS
 from edge.documents import Deployment
-from edge.errors import EdgeError, RequestError, TrustError
+from edge.errors import EdgeError
+from edge.model import Workload
 from edge.model.replication import VERSIONS_FEATURE
+from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
 POLL_INTERVAL = 2.0
@@ -111,9 +114,9 @@ def _describe_recovery(
     usable = [
         e.first for e in units if e.last.revision >= deployment.version and not e.first.dropped
     ]
-    if usable and (undo := _undo_command(fleet, deployment, min(e.revision for e in usable))):
+    if usable and (advice := undo_advice(fleet, deployment, min(e.revision for e in usable))):
         risk = "the deployed revision would run on the restored data, and migrate it again"
-        yield f"{risk}; first run `{undo}`, even if that fails on the present data"
+        yield f"{risk}; {advice}"
     for points in units:
         yield from failed_update.describe_points(points, deployment.version, fleet.now())
 
@@ -152,24 +155,42 @@ def _find_points(
     return replace(listing, unheard={**listing.unheard, **skipped}), units
 
 
-def _undo_command(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
-    """Return the command that ends the revisions from ``first_failed`` on, or "" if none runs."""
+def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
+    """Return how to end the revisions from ``first_failed`` on, or "" if none runs."""
     current = current_revision.fetch_current(fleet, deployment)
     if current.effective.version < first_failed:
         return ""
-    history = fleet.hub.revisions(deployment.name)
-    earlier = [row.version for row in history if row.version < first_failed and not row.deleted]
-    if not earlier:
-        return f"edgectl stop {deployment.name}"
-    failed = deployment
-    try:
-        if first_failed < deployment.version:
-            failed = old_revisions.fetch_revision(fleet, deployment, first_failed, history)
-        good = old_revisions.fetch_revision(fleet, failed, failed.fallback or max(earlier), history)
-    except (RequestError, TrustError):  # an undo could not load that revision either
-        return f"edgectl stop {deployment.name}"
-    if good.workloads == current.effective.workloads:
+    stop = f"first run `edgectl stop {deployment.name}`"
+    good = _last_working_revision(fleet, deployment, first_failed)
+    if good is None:
+        return stop
+    if _content(good) == _content(current.effective):
         return ""
+    command = f"edgectl rollout undo {deployment.name} --to {good.version}"
+    if _content(good) == _content(deployment):  # that undo has been tried, and was rolled back
+        return f"{stop}, and after the promotion `{command}`"
     if not current.is_done and deployment.fallback == good.version:
-        return f"edgectl rollout abort {deployment.name}"
-    return f"edgectl rollout undo {deployment.name} --to {good.version}"
+        command = f"edgectl rollout abort {deployment.name}"
+    return f"first run `{command}`, even if that fails on the present data"
+
+
+def _last_working_revision(fleet: Fleet, newest: Deployment, failed: int) -> Deployment | None:
+    """Return the last revision before ``failed`` that ran, and that no later one passed over."""
+    rows = fleet.hub.revisions(newest.name)
+    rolled_back = {row.version for row in rows if row.is_rolled_back}
+    active = {each.name for each in newest.workloads if slot_kinds.is_active(each)}
+    at_most = failed - 1
+    for revision in old_revisions.fetch_history(fleet, newest.name, rows):
+        is_stopped = not any(map(slot_kinds.is_active, revision.workloads)) or any(
+            e.name in active and e.volumes and not slot_kinds.is_active(e)
+            for e in revision.workloads
+        )
+        if revision.version <= at_most and not (is_stopped or revision.version in rolled_back):
+            return revision
+        if revision.fallback and revision.version <= failed:
+            at_most = min(at_most, revision.fallback)
+    return None
+
+
+def _content(revision: Deployment) -> list[Workload]:
+    return list(map(control_labels.without_move_requests, revision.workloads))
