@@ -135,9 +135,11 @@ def is_port_wanted_by_dependency(
     """Return whether a dependency of the named workload publishes one of these host ports.
 
     If the workload's old container has that port, waiting for the dependency would deadlock. A
+    port that the workload keeps does not count, because its update would not free that. A
     dependency in ``site_needs`` counts only if it is among the device's ``local`` workloads.
     """
     held = {(each.host, each.protocol) for each in ports}
+    held -= {(each.host, each.protocol) for each in workloads[name].ports}
     if not held:
         return False
     elsewhere = needed_at_site(workloads.values()).difference(local)

@@ -9,12 +9,13 @@ new revision at once and wait in `node.reconcile.start_order`, as new replicas d
 `node.desired.site_needs` has the rules for dependencies on other devices.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import TYPE_CHECKING
 
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.placement import slot_kinds
+from edge.placement.ports import any_conflict
 from edge.runs import dependencies
 from edge.runs.dependencies import Condition
 from node.containers.replica import Hold
@@ -54,7 +55,10 @@ def dependency_hold(
     previous = workload_of_replica(before, old)
     if own is None or previous is None or dependencies.is_run_once_job(own.name, workloads):
         return None
-    local = (each.workload for each in places.values() if each.deployment == new.name)
+    local = {each.workload for each in places.values() if each.deployment == new.name}
+    if holder := _port_holder(own, old, new, local):
+        reason = f"revision {place.version} needs a host port that {holder} keeps"
+        return Hold("needs", "blocks update", reason)
     if dependencies.is_port_wanted_by_dependency(previous.ports, own.name, workloads, local):
         return None
     needs = _local_needs(own, workloads)
@@ -64,6 +68,18 @@ def dependency_hold(
         awaited = site.awaited_by_update(new, own) if site else own.site_needs[0]
     reason = f"revision {place.version} is waiting for {awaited}"
     return Hold("needs", "blocks update", reason) if awaited else None
+
+
+def _port_holder(own: Workload, old: Deployment, new: Deployment, local: Container[str]) -> str:
+    """Return a local workload that has, in both revisions, a host port which ``own`` adds."""
+    added = [each for each in own.ports if each not in old.workloads_by_name[own.name].ports]
+    for other in new.workloads:
+        previous = old.workloads_by_name.get(other.name)
+        if previous is None or other is own or other.name not in local:
+            continue
+        if any_conflict(added, previous.ports) and any_conflict(added, other.ports):
+            return other.name
+    return ""
 
 
 def _local_needs(
