@@ -137,13 +137,17 @@ class UpdatePermitExchange(Struct, kw_only=True):
         place = self.agent.assigned[slot]
         newest = self.agent.ledger.deployments.get(place.deployment)
         statuses = (each for each in self.agent.observed.statuses if each.slot == slot)
+        is_broken = any(e.version == place.version and is_broken_service(e) for e in statuses)
+        is_outdated = newest is not None and place.version < newest.version
+        # Only the hub knows whether such a replica was failing before the rollout.
+        is_left_to_hub = is_broken and is_outdated and not self.agent.rollouts.is_ahead
         return LocalReplica(
             deployment=place.deployment,
             version=place.version,
             healthy_revision=self.agent.observed.healthy_revision(slot),
             can_move=inputs.site_config.find_movable_replica(slot) is not None,
-            is_exempt=self._is_exempt(place),
-            is_broken=any(e.version == place.version and is_broken_service(e) for e in statuses),
+            is_exempt=is_left_to_hub or self._is_exempt(place),
+            is_broken=is_broken,
             is_colocated=newest is not None and newest.together,
         )
 

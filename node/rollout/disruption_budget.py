@@ -12,7 +12,8 @@ weighted by replicas:
   and releases theirs; it does not answer those behind it.
 - So the limit holds across partitions, without a shared clock. Timeouts only ensure
   progress: a device that is down, silent or unhealthy for ``timeout`` seconds no longer
-  blocks the others.
+  blocks the others. For a dead one that was not updating, `DEAD_PEER_TIMEOUT` is enough,
+  unless this device reaches less than half of its site.
 - After a restart, a device has forgotten its promises, so it stops nothing until they
   have expired.
 
@@ -45,6 +46,8 @@ STARTUP_GRACE_PERIOD = 10.0
 
 A site that lost power boots within this time.
 """
+DEAD_PEER_TIMEOUT = 60.0
+"""Seconds in which a device that has only rebooted is back."""
 DEFAULT_MAX_UNAVAILABLE = Limit(count=1)
 MAX_PEER_NAMES_IN_STATUS = 3  # neighbours named in a reason
 PeerMessage = tuple[str, BudgetMessage]
@@ -60,6 +63,8 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     device: str
     name: str
     is_reachable: bool = True
+    is_dead: bool = False
+    """Whether it is gone without having announced a reboot."""
     since: float = NEVER_TIMESTAMP
     """When the peer became unreachable; `NEVER_TIMESTAMP` if it was not seen since startup."""
     intent: UpdateIntent | None = None
@@ -315,7 +320,7 @@ class DisruptionBudget(Struct, kw_only=True):
         """Count all of an unreachable device's replicas as down, until the timeout."""
         is_unseen = other.since == NEVER_TIMESTAMP
         gone_for = now - (self.started_at if is_unseen else other.since)
-        count = 0 if gone_for >= inputs.timeout else other.replicas
+        count = 0 if gone_for >= _unreachable_timeout(other, inputs) else other.replicas
         if is_unseen and gone_for < STARTUP_GRACE_PERIOD:
             count = max(1, count)
         return _Weight(other.name, count, count, "is unreachable")
@@ -387,6 +392,16 @@ class DisruptionBudget(Struct, kw_only=True):
         if self._asking_since is not None:
             times.append(self._asks_at)
         return min((each for each in times if each > now), default=None)
+
+
+def _unreachable_timeout(other: BudgetPeer, inputs: BudgetInput) -> float:
+    """Return for how long an unreachable device counts. An update may have brought it down."""
+    was_updating = other.intent is not None and (other.intent.down or other.intent.ticket)
+    reachable = 1 + sum(each.is_reachable for each in inputs.others.values())
+    is_minority = 2 * reachable < 1 + len(inputs.others)
+    if was_updating or is_minority or not other.is_dead:
+        return inputs.timeout
+    return min(inputs.timeout, DEAD_PEER_TIMEOUT)
 
 
 def _name(inputs: BudgetInput, device: str) -> str:

@@ -11,6 +11,7 @@ granted replica counts as down until it is healthy at the new revision.
   then.
 - A failing replica does not block the rollback of its co-located workloads, because the group is
   already down.
+- A replica that fails on an older revision does not count while the hub steers the rollout.
 - An unused grant is released, and is not requested again immediately.
 
 Not every change needs a permit:
@@ -18,7 +19,7 @@ Not every change needs a permit:
 - A revision that failed here is not serving, so it is replaced at once.
 - A start-first update stops nothing until the new replica is healthy.
 - A job's update stops nothing, because a running attempt finishes in its old revision.
-- A rollback always stops the newer revision first (`node.reconcile.next_step`), so it
+- A rollback may have to stop the newer revision first (`node.reconcile.next_step`), so it
   needs a permit unless the older one is already running next to it.
 """
 
@@ -304,6 +305,7 @@ def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, Bu
             device=device,
             name=peer.name,
             is_reachable=peer.is_reachable,
+            is_dead=peer.state in {"dead", "unknown"},
             since=NEVER_TIMESTAMP if peer.state == "unknown" else peer.since,
             intent=budget_messages.decode_update_intent(body),
             movable_replicas=holds[device],
