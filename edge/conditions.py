@@ -34,6 +34,11 @@ RECOVERY = "recovery"
 
 ``promote`` has the values of a `Promotion`. With ``restore``, there is no copy to promote.
 """
+UNVERIFIED = "unverified"
+"""No process has started and become healthy with the replica's present settings.
+
+The code is ``hours``, ``clock`` (it cannot tell when its hours begin), ``reload`` or ``failed``.
+"""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 
@@ -107,6 +112,12 @@ def advise(command: str) -> Condition:
 def suggested_command(replica: HasConditions) -> str:
     """Return the command that helps with a replica's state, or ""."""
     return find_value(replica, ADVICE, "command")
+
+
+def unverified_code(replica: HasConditions) -> str:
+    """Return the code of a replica's condition `UNVERIFIED`, or ""."""
+    condition = find(replica, UNVERIFIED)
+    return condition.code if condition else ""
 
 
 def is_broken_service(status: ReplicaStatus) -> bool:

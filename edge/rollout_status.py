@@ -33,6 +33,14 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
     return problem, f"edgectl rollout {action} {rollout.name}"
 
 
+def format_health(healthy: int, unverified: int, total: int) -> str:
+    """Count a deployment's replicas for people; ``healthy`` excludes the unverified ones."""
+    if unverified and not healthy:
+        return f"{unverified}/{total} replicas not verified"
+    text = f"{healthy}/{total} replicas healthy"
+    return f"{text}, {unverified} not verified" if unverified else text
+
+
 def retry_command(name: str, version: int) -> str:
     """Return the command that deploys a revision's content again, without its manifest."""
     return f"edgectl rollout undo {name} --to {version}"
@@ -56,16 +64,20 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
 
 
 def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
-    """Return whether the current wave is empty, or waits only for sites that cannot test it."""
+    """Return whether the current wave is empty, or waits only for devices that cannot test it."""
     if has_empty_wave(newest, status):
         return True
-    if not (newest.rollout and status) or newest.rollout.waves_by != "site":
+    if not (newest.rollout and status):
         return False
     if status.wave >= status.waves or is_paused_by_operator(status):
         return False
     pending = [each for each in status.units if each.wave <= status.wave and not each.proved]
-    faulty = {each.site for each in pending if each.bad or each.missing_need or not each.online}
-    return bool(pending) and all(each.site in faulty for each in pending)
+    faulty = [
+        e for e in pending if e.bad or e.missing_need or e.unverified == "clock" or not e.online
+    ]
+    if newest.rollout.waves_by != "site":
+        return bool(pending) and len(faulty) == len(pending)
+    return bool(pending) and {each.site for each in pending} == {each.site for each in faulty}
 
 
 def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:

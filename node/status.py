@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from edge import files, text_utils
+from edge import conditions, files, text_utils
 from edge.errors import ConfigError
 from edge.model import ReplicaStatus
 from edge.services import firewalls
@@ -131,6 +131,9 @@ def format_status(status: dict[str, Any]) -> str:
         )
     for replica in status["replicas"]:
         health = "healthy" if replica.get("healthy") else "not healthy"
+        kinds = {each["kind"] for each in replica.get("conditions", ())}
+        if replica.get("healthy") and conditions.UNVERIFIED in kinds:
+            health = "not verified"
         reason = f"  {replica['reason']}" if replica.get("reason") else ""
         lines.append(
             f"replica {replica['slot']} revision {replica['version']}: "

@@ -52,6 +52,7 @@ AlertKind = Literal[
     "metrics-dropped",
     "metrics-delayed",
     "redundancy-lost",
+    "rollout-failed",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(

@@ -120,6 +120,7 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     proved: Annotated[bool, doc("whether the new revision stayed healthy long enough")] = False
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
+    unverified: Annotated[str, doc("the code of its condition `unverified`, if it has that")] = ""
     missing_need: Annotated[
         str, doc("a workload that it waits for, which is offline or unschedulable at its site")
     ] = ""

@@ -55,6 +55,7 @@ _CHECKS = (
     secrets.check_delivery,
     secrets.check_rotations,
     rollouts.check_progress,
+    rollouts.check_verification,
     upgrades.check_progress,
     signers.check_revisions,
     deployments.check_states,

@@ -88,10 +88,10 @@ class Kind(Enum):
 
     ROLLOUT_BLOCKED = _Names("rollouts", "rollout-stuck")
     ROLLOUT_STALLED = _Names("rollouts", "rollout-stuck")
-    ROLLOUT_FAILED = _Names("rollouts", "rollout-stuck")
+    ROLLOUT_FAILED = _Names("rollouts", "rollout-failed")
     ROLLBACK_INCOMPLETE = _Names("rollouts", "rollout-stuck")
     AWAITING_PROMOTION = _Names("rollouts", "rollout-stuck")
-    ROLLOUT_INCOMPLETE = _Names("rollouts")
+    ROLLOUT_INCOMPLETE = _Names("rollouts", "rollout-failed")
     ROLLOUT_STOPPED = _Names("rollouts")
     """An operator paused or aborted it, or it is rolling back."""
 
@@ -119,6 +119,8 @@ class Kind(Enum):
     """It waits, pulls its image, starts or stops. Its conditions name any hold."""
     REPLICA_FAILING = _Names("replicas")
     REPLICA_UNHEALTHY = _Names("replicas", "replica-unhealthy")
+    VERIFICATION_FAILED = _Names("replicas", "rollout-failed")
+    """A revision that was deployed without evidence has failed at its first start."""
     CRASH_LOOP = _Names("replicas")
     REPLICA_FLAPPING = _Names("replicas", "flapping")
     REPLICA_OUTDATED = _Names("replicas")

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from edge import rollout_status
+from edge import conditions, rollout_status
 from edge.api.deployments import RolloutRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
@@ -28,7 +28,7 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
         elif row.phase not in NORMAL_PHASES:
             kind, state = _classify(row, failed)
             summary = f"{title} {state}: {row.reason}" if row.reason else f"{title} {state}"
-            if kind is Kind.ROLLOUT_FAILED:
+            if row.phase == "failed":
                 advice += ", for the cause and any restore point; a new revision clears this"
             newest = rows.ledger.deployments.get(row.name)
             if (
@@ -50,6 +50,20 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
             yield Problem(Kind.ROLLOUT_INCOMPLETE, subject, "error", summary, advice)
 
 
+def check_verification(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the replicas that have failed in a revision which their deploy could not test."""
+    for row in rows.current_replicas:
+        if row.wanted and conditions.unverified_code(row) == "failed":
+            yield Problem(
+                Kind.VERIFICATION_FAILED,
+                deployment_subject(row.deployment),
+                "error",
+                f"revision {row.revision} of {row.slot} failed when it first ran on {row.node}",
+                f"edgectl logs {row.slot}, then deploy a fix or run `edgectl rollout undo`",
+                replicas=(row,),
+            )
+
+
 def _awaits_missing_needs(row: RolloutRow) -> bool:
     """Return whether a wave waits only for absent dependencies. Such a wait has no deadline."""
     if row.phase != "rolling" or row.wave >= row.waves or not row.reason:
@@ -65,7 +79,7 @@ def _mixed_sites(row: RolloutRow) -> list[str]:
     return sorted({e.site for e in updated if workload_of(e.slot) != failed[e.site]})
 
 
-def _classify(row: RolloutRow, failed_nodes: str) -> tuple[Kind, str]:
+def _classify(row: RolloutRow, failed_nodes: str) -> tuple[Kind, str]:  # noqa: PLR0911 - a table
     """Return the kind of problem of a rollout that does not advance, and its state in words."""
     remaining = join_truncated(row.nodes_not_rolled_back)
     if row.phase == "paused" and not rollout_status.is_paused_by_operator(row):
@@ -76,7 +90,9 @@ def _classify(row: RolloutRow, failed_nodes: str) -> tuple[Kind, str]:
         return Kind.AWAITING_PROMOTION, "is waiting to be promoted"
     if row.phase == "failed":
         state = "failed and was rolled back" if row.fallback else "failed"
-        return Kind.ROLLOUT_FAILED, f"{state}, except on {remaining}" if remaining else state
+        if remaining:
+            return Kind.ROLLBACK_INCOMPLETE, f"{state}, except on {remaining}"
+        return Kind.ROLLOUT_FAILED, state
     if remaining:
         return Kind.ROLLBACK_INCOMPLETE, f"was aborted, but is still on {remaining}"
     return (

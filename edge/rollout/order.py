@@ -31,6 +31,13 @@ def clash(workload: Workload, rollout: Rollout) -> str:
     return stops_first(workload, rollout.order)
 
 
+def rolls_back_start_first(old: Workload, new: Workload, rollout: Rollout) -> bool:
+    """Return whether ``old`` may start again beside ``new``, as they ran during the update."""
+    if old.run or new.run or old.replicate or old.failover == "strict":
+        return False
+    return not (strategies.get_strategy(rollout.strategy).has_two_sets or clash(new, rollout))
+
+
 def never_beside(workload: Workload, order: Order = "auto") -> str:
     """Return why old and new containers cannot run side by side, or "" if they can.
 

@@ -57,6 +57,11 @@ def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
     return find
 
 
+def is_pair(wave: Wave) -> bool:
+    """Return whether a wave names two devices, so that the report of either opens the next one."""
+    return len(wave.nodes) == 2 and not wave.sites  # noqa: PLR2004 - a pair
+
+
 def spread_key(rollout: Rollout, node: str, site: str) -> str:
     """Return the name whose hash delays a device within the maintenance window."""
     return site if rollout.waves_by == "site" else node

@@ -31,6 +31,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.ROLLOUT_BLOCKED: MINUTE,
     Kind.ROLLOUT_STALLED: MINUTE,
     Kind.ROLLOUT_FAILED: MINUTE,
+    Kind.ROLLOUT_INCOMPLETE: MINUTE,
     Kind.ROLLBACK_INCOMPLETE: MINUTE,
     Kind.AWAITING_PROMOTION: DAY,  # the operator may be asleep
     Kind.UPGRADE_BLOCKED: 5 * MINUTE,  # the next try may succeed

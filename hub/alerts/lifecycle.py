@@ -70,6 +70,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),
     "device-degraded": ("devices report a fault or a fallback", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
+    "rollout-failed": ("revisions have failed", "edgectl status"),
     "rollout-stuck": ("rollouts are stuck", "edgectl status"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
     "workload-down": ("workloads have no healthy replica", "edgectl ps"),

@@ -60,6 +60,7 @@ DOCUMENT_KINDS = frozenset({"certificate-ending", "secret-unsealed"})
 REFRESHED_KINDS = DOCUMENT_KINDS | {
     "disk-filling",
     "clock-wrong",
+    "rollout-failed",
     "rollout-stuck",
     "upgrade-failed",
 }

@@ -194,6 +194,7 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
         proved=unit.proved,
         bad=unit.bad,
         online=unit.online,
+        unverified=unit.unverified,
         missing_need=unit.missing_need,
         reason=unit.reason,
         log=sealed_log_row(unit.log),

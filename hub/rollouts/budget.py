@@ -8,17 +8,20 @@
 - A replica is not updated before its dependencies (``needs``). If one of them was failing before
   the rollout, the replica does not count until its own update starts.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
-  because that update may repair it. Nor does it block their rollback if it fails after its own.
+  because that update may repair it.
+- A replica that fails after its rollback, or waits for its operating hours, holds back only the
+  replicas of its own workload.
 - A rollback reverts a replica before its dependencies on other devices, but does not wait for it
   to become healthy, which may need their rollback.
 - An offline replica is not updated. If it goes offline during its update, it counts until the
   progress deadline. Its update is then cancelled, unless it has started the new revision.
 - Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
   block the others for ever.
+- A workload that no earlier wave has tested is updated on one device, until it has passed there.
 - With ``group_by = "site"``, only one device per site is updated at a time.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -30,6 +33,7 @@ from edge.rollout.admission import Admission
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import lot
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
+from hub.rollouts.workload_canaries import WorkloadCanaries
 
 
 class UpdateSelection(Struct, frozen=True, kw_only=True):
@@ -82,7 +86,7 @@ def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
 
 
 def select_replicas_to_update(
-    inputs: RolloutInput, candidates: Iterable[RolloutReplica]
+    inputs: RolloutInput, candidates: Sequence[RolloutReplica]
 ) -> UpdateSelection:
     """Select the candidate replicas that the disruption budget allows to update now."""
     scope = inputs.scope
@@ -109,11 +113,15 @@ def select_replicas_to_update(
     counted = [
         unit
         for unit in scope.units
-        if not (unit.slot in exempt or unit.missing_need)
+        if not (unit.slot in exempt or unit.missing_need or unit.is_untestable)
         and _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=is_over)
     ]
     usage = _BudgetUsage(counted=counted, changing=changing)
-    return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
+    starting = _select(inputs, usage, candidates)
+    paused = {unit.slot for unit in counted if unit.is_outside_hours and unit.unverified}
+    if paused and not (starting or scope.together):
+        starting = _select_other_workloads(inputs, usage, candidates, paused)
+    return _decision(inputs, usage, starting, withdrawn)
 
 
 def select_replicas_to_roll_back(
@@ -144,32 +152,39 @@ def select_replicas_to_roll_back(
     usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
     staying = rolled_back | _needed_by_new_revision(inputs, usage.changing)
     leaving = [e for e in candidates if e.healthy and e.slot not in staying]
-    starting = _select(inputs, usage, leaving) or _select_repairs(inputs, usage, leaving)
+    starting = _select(inputs, usage, leaving)
+    if not starting and (broken := scope.broken_after_rollback):
+        starting = _select_other_workloads(inputs, usage, _safe_to_revert(scope, leaving), broken)
     decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
     # Units that rolled back alone only need the assignment, and use no budget.
     return replace(decision, starting=decision.starting | rolled_back)
 
 
-def _select_repairs(
-    inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
+def _select_other_workloads(
+    inputs: RolloutInput,
+    usage: _BudgetUsage,
+    candidates: Iterable[RolloutReplica],
+    stalled: Collection[str],
 ) -> frozenset[str]:
-    """Select the dependencies and co-located replicas of those that fail after their rollback.
+    """Select replicas as if the ``stalled`` ones used no budget, except of their own workloads."""
+    workloads = set(map(workload_of, stalled))
+    others = (unit for unit in candidates if workload_of(unit.slot) not in workloads)
+    counted = [unit for unit in usage.counted if unit.slot not in stalled]
+    return _select(inputs, replace(usage, counted=counted), others)
 
-    Other replicas of a failing workload still wait, because they would probably fail too.
-    """
-    scope = inputs.scope
+
+def _safe_to_revert(
+    scope: RolloutScope, candidates: Iterable[RolloutReplica]
+) -> Iterable[RolloutReplica]:
+    """Leave out the groups and dependencies of working replicas whose workload has broken."""
     broken = scope.broken_after_rollback
+    if scope.together:
+        groups = set(map(colocation.colocation_group_key, broken))
+        return (e for e in candidates if colocation.colocation_group_key(e.slot) in groups)
     workloads = set(map(workload_of, broken))
-    needed = {slot for unit in scope.units if unit.slot in broken for slot in unit.needs}
-    groups = set(map(colocation.colocation_group_key, broken)) if scope.together else set()
-    repairs = (
-        unit
-        for unit in candidates
-        if unit.slot in needed or colocation.colocation_group_key(unit.slot) in groups
-        if workload_of(unit.slot) not in workloads
-    )
-    counted = [unit for unit in usage.counted if unit.slot not in broken]
-    return _select(inputs, replace(usage, counted=counted), repairs)
+    in_use = {slot for e in scope.units if workload_of(e.slot) in workloads for slot in e.needs}
+    in_use -= {slot for unit in scope.units if unit.slot in broken for slot in unit.needs}
+    return (unit for unit in candidates if unit.slot not in in_use)
 
 
 def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float]) -> set[str]:
@@ -180,7 +195,9 @@ def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float])
     return {
         slot
         for unit in scope.units
-        if unit.online and unit.can_roll_back and unit.running == scope.version
+        if unit.online
+        and unit.can_roll_back
+        and (unit.running == scope.version or unit.is_switching)
         if inputs.now < inputs.progress_deadline_from(changing.get(unit.slot, inputs.now))
         for slot in unit.needs
     }
@@ -223,11 +240,12 @@ def _select(
     admission = _admission(inputs, usage, {unit.slot for unit in down})
     may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
     starting: set[str] = set()
+    canaries = WorkloadCanaries(inputs)
     is_first = True
     for units in _update_groups(scope, candidates):
         members = {each.slot for each in units}
         needed = {slot for each in units for slot in each.needs} - members - starting
-        if not needed.isdisjoint(awaited):
+        if not needed.isdisjoint(awaited) or any(map(canaries.must_wait, units)):
             continue
         counted = [each for each in units if not _is_exempt(inputs.memory, each)]
         # Units that are already down cost nothing, or unhealthy ones would wait for ever.
@@ -237,6 +255,7 @@ def _select(
         is_alone = (is_repair or len(units) > 1) and is_idle and is_first
         if not counted:
             starting |= members
+            canaries.add(units)
             continue
         unit = counted[0]
         # Two unhealthy units must not wait for each other.
@@ -244,6 +263,7 @@ def _select(
         blocker = admission.site_blocker(unit.site, unit.node, waits_for_down=waits_for_down)
         if (is_alone or admission.has_room(costs)) and not blocker:
             starting |= members
+            canaries.add(units)
             admission.admit(unit.site, unit.node, costs)
             is_first = False
     return frozenset(starting)

@@ -95,7 +95,7 @@ def _mark_failing_before(memory: RolloutProgress, unit: RolloutReplica) -> Rollo
 
 def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -> float:
     """Return the deadline for deciding whether the new revision caused a replica's failure."""
-    fails_now = unit.running != inputs.scope.version and unit.is_failing
+    fails_now = unit.running != inputs.scope.version and (unit.is_failing or unit.is_broken)
     deadline = inputs.rollout.progress_deadline
     return since + (min(PREEXISTING_FAILURE_MIN_SECONDS, deadline) if fails_now else deadline)
 
@@ -129,7 +129,7 @@ def _is_healthy_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
 def _is_failing_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
-    return is_on_old and unit.online and unit.is_failing
+    return is_on_old and unit.online and (unit.is_failing or unit.is_broken)
 
 
 def _late_failures(scope: RolloutScope) -> tuple[str, ...]:

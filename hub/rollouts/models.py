@@ -54,8 +54,12 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """Whether the replica was started but does not stay healthy."""
     is_broken: bool = False
     """Whether it is a failing service, including one that is left running while unhealthy."""
+    is_switching: bool = False
+    """Whether its previous container serves while the present one starts."""
     is_outside_hours: bool = False
     """Whether its operating hours keep it stopped, so that it cannot be tested."""
+    unverified: str = ""
+    """The code of its condition ``unverified`` on the new revision, or ""."""
     proved: bool = False
     """Whether this replica passed its health checks on the new revision."""
     bad: bool = False
@@ -71,6 +75,11 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""
     log: SealedText | None = None
+
+    @property
+    def is_untestable(self) -> bool:
+        """Return whether its device cannot tell when its operating hours begin."""
+        return self.unverified == "clock"
 
     @property
     def is_first_start_on_device(self) -> bool:
@@ -97,6 +106,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
+    has_spare_canary: bool = False
+    """Whether the first wave names a second device, for releases while the first is down."""
     awaits_reconnects: bool = False
     """Whether any recent disconnect delays the end, not only a broker restart (schema 12)."""
     unschedulable: tuple[tuple[int, str], ...] = ()

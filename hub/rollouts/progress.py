@@ -135,6 +135,9 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     if not active and (canaries := join_truncated(_unschedulable_canaries(inputs))):
         problem = f"cannot schedule {canaries}, so later sites would get an untested workload"
         return f"{problem}; see `edgectl why`, deploy with another first site, or promote"
+    if not active and (untestable := [each for each in scope.units if each.is_untestable]):
+        causes = join_truncated(f"{e.slot} on {e.node}: {e.reason}" for e in untestable)
+        return f"cannot test {causes}; repair that device, or deploy again to choose another"
     if not active:
         revoked = _revoked_wave_devices(inputs)
         cause = f"{join_truncated(revoked)} {'were' if revoked[1:] else 'was'} revoked, so "
@@ -242,7 +245,7 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
     blocked = inputs.scope.blocked_replica_ids
     for unit in inputs.scope.units:
         is_ignored = unit.slot in ignored and (unit.bad or not unit.is_required)
-        is_excused = is_ignored or unit.slot in blocked
+        is_excused = is_ignored or unit.slot in blocked or unit.is_untestable
         if unit.wave <= wave and unit.online and not (unit.proved or is_excused):
             yield unit
 

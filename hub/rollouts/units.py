@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.conditions import FAILING_STATES, is_broken_service
+from edge.conditions import FAILING_STATES, is_broken_service, unverified_code
 from edge.documents import Control, Deployment, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
@@ -19,7 +19,7 @@ from edge.placement.ports import any_conflict
 from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.rollout.shapes import Rollout
-from edge.rollout.waves import finder
+from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
@@ -140,6 +140,7 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
+        has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
         unschedulable=tuple(_unschedulable(spec, snapshot)),
         units=with_dependencies(newest, units),
@@ -169,9 +170,15 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             is_replica_failing(s),
             is_broken_service(s),
             _is_paused(s),
+            _is_switching(s),
+            unverified_code(s),
         )
         for s in statuses
     }
+
+
+def _is_switching(status: ReplicaStatus) -> bool:
+    return status.old_running and status.state == "starting"
 
 
 def _is_paused(status: ReplicaStatus) -> bool:
@@ -206,7 +213,9 @@ def _unit(
         healthy=status is not None and status.healthy,
         is_failing=status is not None and is_replica_failing(status),
         is_broken=status is not None and is_broken_service(status),
+        is_switching=status is not None and _is_switching(status),
         is_outside_hours=has_hours and status is not None and _is_paused(status),
+        unverified=unverified_code(status) if status and running == newest.version else "",
         proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_reporting,

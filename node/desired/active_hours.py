@@ -29,6 +29,11 @@ def pause_reason(replica: Replica, wall: float | None, containers: Iterable[Cont
     return f"paused until {schedule.format_local_time(opens, hours.zone)} {hours.zone} (`hours`)"
 
 
+def has_known_start(replica: Replica, wall: float | None) -> bool:
+    """Return False if a missing clock or time zone keeps a replica paused indefinitely."""
+    return wall is not None and next_start_or_stop_time([replica], wall) is not None
+
+
 def next_start_or_stop_time(replicas: Iterable[Replica], wall: float) -> float | None:
     """Return when the next of these replicas is due to start or stop."""
     active = (_window(each.workload.hours) for each in replicas if each.workload.hours is not None)

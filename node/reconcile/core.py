@@ -6,12 +6,15 @@ actions, runs the health checks and reads the logs of failing replicas.
 
 from collections.abc import Callable, Iterable, Mapping
 from collections.abc import Set as AbstractSet
+from contextlib import suppress
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.errors import TemporaryError
+from edge import conditions
+from edge.errors import StoreError, TemporaryError
 from edge.model import ReplicaStatus
+from edge.rollout import order
 from node.containers.actions import ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
@@ -27,6 +30,7 @@ from node.reconcile import (
     planner,
     shared_networks,
     storage_limits,
+    unverified,
 )
 from node.reconcile.backends import Readiness
 from node.reconcile.holds import HoldInput
@@ -34,6 +38,7 @@ from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
+from node.reconcile.unverified import VERIFICATIONS_FILE, Verification
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 
@@ -88,6 +93,9 @@ class ReconcilerCore(Struct, kw_only=True):
     _readiness: Readiness = field(default_factory=dict)
     _hours_at: float = float("inf")
     """The next time at which a replica's active hours start or end."""
+    _wall: float | None = None
+    """The Unix time of this pass, if a replica has active hours and the clock is set."""
+    _verifications: dict[str, Verification] | None = None
 
     def desired_replicas(self, now: float) -> DesiredReplicas:
         """Apply the updates that are due, and return the replicas for the next pass."""
@@ -130,6 +138,7 @@ class ReconcilerCore(Struct, kw_only=True):
         plan = planner.plan_container_actions(replicas, observed, self.history, self.host, now)
         self.history = plan.history
         self._readiness = plan.readiness
+        plan = self._mark_unverified(current, plan)
         failing = self._evaluate_bake(plan, now)
         looping = self._detect_crash_loops(plan)
         if self.secrets.advance(current, observed, plan, self.probes.states(), now):
@@ -197,6 +206,7 @@ class ReconcilerCore(Struct, kw_only=True):
         self.runs.prune(self.agent.active_deployments())
         blue = shared_networks.assign_network_owners(blue, containers, self.host)
         current = shared_networks.assign_network_owners(current, containers, self.host)
+        self._wall = self._track_active_hours(current)
         inputs = HoldInput(
             host=self.host,
             replicas=current,
@@ -206,7 +216,7 @@ class ReconcilerCore(Struct, kw_only=True):
             site=desired.site,
             held_updates=desired.held_updates,
             evicted=self.agent.evicted,
-            wall=self._track_active_hours(current),
+            wall=self._wall,
         )
         blue = tuple(replace(each, holds=holds.holds(each, inputs)) for each in blue)
         current = tuple(replace(each, holds=holds.holds(each, inputs)) for each in current)
@@ -235,6 +245,7 @@ class ReconcilerCore(Struct, kw_only=True):
             storage_violations=self.set_storage_limits(limits),
             readiness=self._readiness,
             serving_predecessors=self.agent.serving_predecessors(),
+            serving_in_rollback=frozenset(self._serving_in_rollback(desired.current)),
             on_wrong_network=self.agent.on_wrong_network,
             # An observation that began before a chain finished may be out of date.
             busy=self.in_flight.unsettled_replicas,
@@ -242,16 +253,74 @@ class ReconcilerCore(Struct, kw_only=True):
             clock=self.agent.device.earliest_time(),
         )
 
+    def _serving_in_rollback(self, replicas: Iterable[Replica]) -> Iterable[str]:
+        """Yield the working containers of start-first updates that are being rolled back."""
+        by_slot = {each.slot: each for each in replicas}
+        for container in self.snapshot.containers:
+            replica = by_slot.get(container.slot)
+            if replica is None or container.version <= replica.version or container.volumes:
+                continue
+            signed = self.agent.revisions.get((container.deployment, container.version))
+            is_ready = container.is_running and self._readiness.get(container.process_key)
+            has_failed = self.agent.rollouts.bake.has_failed(container.slot, container.version)
+            if signed is None or signed.rollout is None or has_failed or not is_ready:
+                continue
+            updated = signed.workloads_by_name.get(container.workload)
+            if updated and order.rolls_back_start_first(replica.workload, updated, signed.rollout):
+                yield container.id
+
+    def _mark_unverified(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> ReconcilePlan:
+        """Save which replicas are not verified, before any reload, and add their conditions."""
+        tracked = [each for each in replicas if each.workload.hours or each.workload.reload]
+        if not tracked:
+            return plan
+        folder = self.agent.device.store.state
+        before = self._verifications or folder.load(VERIFICATIONS_FILE) or {}
+        records = {slot: each for slot, each in before.items() if slot in self.agent.assigned}
+        statuses = {each.slot: each for each in plan.statuses}
+        for replica in tracked:
+            slot = replica.slot
+            sample = self._health_sample(statuses[slot], plan)
+            records[slot] = self._verify(replica, before.get(slot, Verification()), sample)
+            code = records[slot].code
+            if code == "hours" and not active_hours.has_known_start(replica, self._wall):
+                code = "clock" if sample.is_paused else code
+            if code:
+                condition = conditions.create(conditions.UNVERIFIED, code)
+                statuses[slot] = conditions.add(statuses[slot], condition)
+        self._verifications = records
+        with suppress(StoreError):  # the next pass tries again
+            folder.save_if_changed(VERIFICATIONS_FILE, records)
+        return replace(plan, statuses=tuple(statuses.values()))
+
+    def _verify(self, replica: Replica, before: Verification, sample: HealthSample) -> Verification:
+        containers = self.snapshot.containers
+        return unverified.update_verification(
+            before,
+            unverified.settings_digest(replica, self.host),
+            unverified.find_reloaded_process(before, replica, containers, self.host),
+            sample,
+            is_baking=bool(self.agent.rollouts.bake.baking_revision(replica.slot)),
+        )
+
     def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:
         """Check newly updated replicas; return replica ID → why its revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
         if not watched:
             return {}
-        samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in watched]
+        samples = [self._bake_sample(e, plan) for e in plan.statuses if e.slot in watched]
         results = self.agent.evaluate_rollout_health(samples, now)
         if results.passed:
             self.request_replan()
         return results.failing
+
+    def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan) -> HealthSample:
+        """Let a paused replica pass if the revision has not changed it since it last worked."""
+        sample = self._health_sample(status, plan)
+        record = (self._verifications or {}).get(status.slot)
+        if sample.is_paused and record and record.settings == record.verified:
+            return replace(sample, is_healthy=True, is_paused=False)
+        return sample
 
     def _detect_crash_loops(self, plan: ReconcilePlan) -> Mapping[str, str]:
         """Return the new crash loops of the replicas that have no automatic rollback check."""

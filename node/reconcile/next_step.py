@@ -4,10 +4,11 @@
   alone. Its image is pulled meanwhile.
 - An update creates the new container, stops the old one, then starts the new one. So a replica
   never runs twice, and a container that cannot be created stops nothing.
-- In a start-first rollout, the old container serves until the new one is healthy. A rollback stops
-  the running container first. So does an update if the container has data at its image's `VOLUME`
-  paths, which a second container would lack, unless the manifest demands an overlap and more than
-  a secret has changed.
+- In a start-first rollout, the old container serves until the new one is healthy. It stops first
+  if it has data at its image's `VOLUME` paths, which a second container would lack, unless the
+  manifest demands an overlap and more than a secret has changed.
+- The rollback of such an update keeps a working container too, but only until the restored one
+  fails for the first time: a revision that was rolled back must not serve indefinitely.
 - An exited or unhealthy container is restarted when `backoff` allows. With ``health.restart =
   false``, an unhealthy one is left alone, and reported as running but not healthy.
 - A container over its storage limit is removed at once, and recreated with backoff.
@@ -79,6 +80,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """Running containers of other replicas, which may hold a port that it needs."""
     leaving: frozenset[str] = frozenset()
     """The IDs of all containers on the device that this reconcile pass will remove."""
+    serving_in_rollback: frozenset[str] = frozenset()
+    """The IDs of the newer containers that may serve until this revision is healthy again."""
     is_port_switch_blocked: bool = False
     """Whether an old container must stop first, to free its port on Podman's network."""
     has_image: bool = True
@@ -118,8 +121,13 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
 
     @property
     def old_serving_container(self) -> Container | None:
-        """Return the older container that serves until the new one is healthy."""
-        if not self.replica.starts_first or self.is_port_switch_blocked:
+        """Return the outgoing container that serves until the new one is healthy."""
+        if self.is_port_switch_blocked:
+            return None
+        reverted = next((e for e in self.others if e.id in self.serving_in_rollback), None)
+        if reverted and not (self.record.failures or self.verdict == "unhealthy"):
+            return reverted
+        if not self.replica.starts_first:
             return None
         running = (e for e in self.others if e.is_running and e.version < self.replica.version)
         older = [each for each in running if not self._hands_over_volumes(each)]

@@ -72,6 +72,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """Replicas whose old (blue) side is kept only for a rollback."""
     serving_predecessors: frozenset[str] = frozenset()
     """Removed replicas whose containers are left alone for now (`node.failover.successors`)."""
+    serving_in_rollback: frozenset[str] = frozenset()
+    """See `ReplicaStepInput.serving_in_rollback`."""
     on_wrong_network: frozenset[str] = frozenset()
     """The IDs of containers to replace, although they match their replica."""
     to_recreate: frozenset[str] = frozenset()
@@ -423,6 +425,7 @@ class _Planner:
             others=tuple(sorted(others, key=lambda each: each.name)),
             neighbours=tuple(e for e in containers if e.is_running and e.slot != replica.slot),
             leaving=self.leaving,
+            serving_in_rollback=self.observed.serving_in_rollback,
             is_port_switch_blocked=self._blocks_port_switch(replica, old_ports),
             has_image=self._missing_image(replica) is None,
             secret_digests=self.observed.secret_digests,

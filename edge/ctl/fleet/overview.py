@@ -4,12 +4,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import health, rollout_status
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
+from edge.conditions import unverified_code
 from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.health import FleetRows, Kind, Problem
@@ -17,6 +19,7 @@ from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.health.expiry import is_reminder
+from edge.rollout_status import format_health
 from edge.text_utils import pluralise, truncate
 
 SECTION_LINES_MAX = 4
@@ -60,6 +63,8 @@ class Overview(Struct, frozen=True, kw_only=True):
     addresses: tuple[SiteAddress, ...]
     series_beyond_limit: int = 0
     """Includes the series whose ``for`` has not passed, which alone leave `ok` true."""
+    unverified: tuple[str, ...] = ()
+    """The deployments that have a replica with the condition ``unverified``."""
 
 
 def summarise(
@@ -111,6 +116,7 @@ def summarise(
         silenced_sites=tuple(sorted(rows.ledger.quiet(rows.trusted_now))),
         addresses=tuple(list_addresses(rows)),
         series_beyond_limit=sum(each.limit is not None for each in series),
+        unverified=tuple(sorted({e.deployment for e in rows.replicas if unverified_code(e)})),
     )
 
 
@@ -122,9 +128,13 @@ def format_overview(overview: Overview, columns: int) -> str:
         lines.append(f"{'Problems:':13}{len(problems)}; `edgectl doctor` suggests fixes")
         lines += (_shorten(line, columns) for line in _list_items(problems, "doctor", limit))
     troubled_devices = [item for item in overview.devices if not item.ok]
+    deployments = [
+        replace(e, state="not verified") if e.ok and e.name in overview.unverified else e
+        for e in overview.deployments
+    ]
     for title, items, listed, command in (
         ("Devices", overview.devices, troubled_devices, "get nodes"),
-        ("Deployments", overview.deployments, overview.deployments, "get deployments"),
+        ("Deployments", deployments, deployments, "get deployments"),
         ("Rollouts", overview.rollouts, overview.rollouts, "status -o json"),
         ("Alerts", overview.alerts, overview.alerts, "alerts"),
     ):
@@ -211,7 +221,8 @@ def _deployment(
     wanted = {row.slot for row in replicas if row.wanted or not row.node}
     healthy = wanted - {row.slot for each in problems for row in each.replicas if row.wanted}
     unmatched = sum(each.kind is Kind.NO_MATCHING_DEVICE for each in problems)
-    detail = f"{len(healthy)}/{len(wanted) + unmatched} replicas healthy"
+    unverified = healthy & {row.slot for row in replicas if unverified_code(row)}
+    detail = format_health(len(healthy - unverified), len(unverified), len(wanted) + unmatched)
     if not problems:
         return Item(name=name, state="healthy", ok=True, detail=detail)
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"

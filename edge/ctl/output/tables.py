@@ -30,7 +30,9 @@ PS_FIELDS = (
     "address",
     "since",
 )
-DEGRADED_CONDITIONS = frozenset({conditions.LOG_FORWARDING, conditions.COMPATIBLE_COPY})
+DEGRADED_CONDITIONS = frozenset(
+    {conditions.LOG_FORWARDING, conditions.COMPATIBLE_COPY, conditions.UNVERIFIED}
+)
 """The conditions for which `ps` shows the reason of a healthy replica."""
 JOB_FIELDS = (*PS_FIELDS, "reason", "job")
 NODE_FIELDS = ("name", "id", "site", "labels", "state", "address", "revisions", "last_seen")
@@ -232,6 +234,8 @@ def format_replica_state(row: ReplicaRow) -> str:
         return "failed"
     if row.is_marked_unhealthy:
         return "unhealthy"
+    if row.healthy and conditions.unverified_code(row):
+        return "not verified"
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import units
+from edge import conditions, units
 from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
@@ -116,6 +116,7 @@ def _unit(
         state=row.state,
         healthy=is_up,
         proved=is_up,
+        unverified=conditions.unverified_code(row) if row.revision == version else "",
         bad=is_current and (is_refused or is_crash_looping or failure is not None),
         reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,

@@ -12,24 +12,31 @@
 - Superseded: a later revision was signed.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.documents import Deployment
-from edge.names import replica_of
+from edge.names import replica_of, workload_of
 from edge.rollout_status import (
     ROLLED_BACK_PHASES,
     diagnose_blocked_devices,
+    format_health,
     is_paused_by_operator,
     retry_command,
 )
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, names_by_reason
 
 STARTUP_STATES = frozenset({"pulling", "stopping", "starting"})
 FINISHED_PHASES = frozenset({"done", "promotable"})
 DEFAULT_FAILURE_REASON = "a replica failed"
+UNVERIFIED_CAUSES = {
+    "hours": "it first starts with its `hours`, and an alert follows if it fails then",
+    "clock": "a device lacks the time or the time zone for its `hours`",
+    "reload": "the program may have rejected its reloaded files; `edgectl restart` tests them",
+    "failed": "it failed when it last started",
+}
 
 
 class RolloutInProgress(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,8 +156,9 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     subject = f"{rollout.name}: revision {rollout.version}"
     after = took and f" ({took})"
     if rollout.phase != "promotable":
-        up = _healthy_count(rollout)
-        healthy = f"{up}/{len(rollout.units)} replicas healthy{after}"
+        verified = tuple(each for each in rollout.units if not each.unverified)
+        up = _healthy_count(msgspec.structs.replace(rollout, units=verified))
+        healthy = format_health(up, len(rollout.units) - len(verified), len(rollout.units)) + after
         if failed_replicas(rollout):
             retry = retry_command(rollout.name, rollout.version)
             return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
@@ -160,6 +168,13 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"
     return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
+
+
+def unverified_warnings(rollout: RolloutView) -> Iterator[str]:
+    """Yield why there is no evidence yet that some workloads work in the revision."""
+    codes = sorted({(workload_of(e.slot), e.unverified) for e in rollout.units if e.unverified})
+    for code, names in names_by_reason(codes).items():
+        yield f"warning: {join_truncated(names)}: not verified: {UNVERIFIED_CAUSES.get(code, code)}"
 
 
 def describe_missing_needs(units: Iterable[RolloutReplicaView]) -> str:

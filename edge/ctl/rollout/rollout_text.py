@@ -27,7 +27,16 @@ MAX_LOG_LINES = 20
 MAX_STATES_SHOWN = 10
 STATUS_REPLICAS_SHOWN = 2
 STARTED_STATES = frozenset({"starting", "running", "backing-off", "failed"})
-WORST_STATE_FIRST = ("failed", "updating", "back", "offline", "unscheduled", "waits", "proved")
+WORST_STATE_FIRST = (
+    "failed",
+    "updating",
+    "back",
+    "offline",
+    "unscheduled",
+    "waits",
+    "not verified",
+    "proved",
+)
 PHASE_LABELS: Mapping[str, str] = {
     "idle": "has no rollout in progress",
     "waiting": "waiting for its maintenance window",
@@ -151,7 +160,7 @@ def format_waves(rollout: RolloutView) -> tuple[str, ...]:
 
 def format_replicas(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     """Return a line for each replica whose rollout progress is worth showing, failures first."""
-    ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3}
+    ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3, "not verified": 3}
     if not (rollout.strategy or _has_many_sites(rollout.units)):
         ranks["proved"] = 4
     ranked = [(ranks.get(_replica_state(rollout, each), 9), each) for each in rollout.units]
@@ -236,7 +245,7 @@ def format_status(rollout: RolloutView, earlier: Collection[str] = ()) -> str:
         for e in busy
     )
     details = (f"{_label(each)}: {_describe_state(rollout, each)}" for each in shown)
-    done = sum(state == "proved" for state, _ in states)
+    done = sum(state in {"proved", "not verified"} for state, _ in states)
     return f"{done} of {len(states)} done; {join_truncated(details, STATUS_REPLICAS_SHOWN, '; ')}"
 
 
@@ -319,7 +328,7 @@ def _wave(rollout: RolloutView, number: int, *, by_site: bool) -> str:
     if not counts:
         return f"{wave}: empty"
     line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
-    shown = ("failed", "updating", "offline", "unscheduled")
+    shown = ("failed", "updating", "offline", "unscheduled", "not verified")
     return ", ".join((line, *(f"{counts[key]} {key}" for key in shown if counts[key])))
 
 
@@ -334,7 +343,7 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     if rollout.phase in ROLLBACK_PHASES and rollout.fallback and unit.version != unit.wanted:
         return "back"
     if is_proved:
-        return "proved"
+        return "not verified" if unit.unverified else "proved"
     return "updating" if is_new or unit.wanted == rollout.version else "waits"
 
 
@@ -354,11 +363,12 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
         case _ if unit.version != rollout.version:
             state = f"updating from {at}" if unit.version else "pending"
             return f"{state}{why}"
-        case _ if unit.healthy and not (unit.state == "ready" and unit.reason):
+        case _ if unit.healthy and not (unit.unverified or (unit.state == "ready" and unit.reason)):
             baking = ", in bake time" if rollout.strategy else ""
             return f"{'completed' if unit.state == 'done' else 'healthy'}{baking}"
         case _:
-            return f"{unit.state or 'starting'}{why}"
+            state = "not verified" if unit.healthy and unit.unverified else unit.state
+            return f"{state or 'starting'}{why}"
 
 
 def _label(unit: RolloutReplicaView) -> str:

@@ -73,7 +73,7 @@ class Update(RevisionStep, kw_only=True):
             case outcome.RolloutFailed(problem=problem) | outcome.RolloutStalled(problem=problem):
                 return Progress("failed", problem)
             case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
-                notices = []
+                notices = list(outcome.unverified_warnings(view))
                 if names := join_truncated(result.waiting):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
                 if isinstance(result, outcome.RolloutDone) and result.remark:

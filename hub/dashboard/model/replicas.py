@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from edge.api.alerts import AlertRow
 from edge.api.nodes import ReplicaRow
+from edge.conditions import unverified_code
 from edge.health import Kind, Problem
 from edge.health.replicas import FAILURE_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
@@ -47,7 +48,11 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def state(self) -> str:
         """Return the status text that is shown next to the replica's badge."""
-        return REPLICA_LABELS[self.badge]
+        return "not verified" if self.is_unverified else REPLICA_LABELS[self.badge]
+
+    @property
+    def is_unverified(self) -> bool:
+        return self.badge == "ok" and bool(unverified_code(self.row))
 
     @property
     def is_bound(self) -> bool:

@@ -166,8 +166,11 @@ def _title(
 
 def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
     if not is_staged:
-        healthy = sum(each.badge == "ok" for each in replicas)
+        unverified = sum(each.is_unverified for each in replicas)
+        healthy = sum(each.badge == "ok" for each in replicas) - unverified
         text = f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"
+        if unverified:
+            text += f", {unverified} not verified"
         located = [(e.row.site or site_and_number(e.row.slot)[0], e.badge) for e in replicas]
         sites = {site for site, _ in located if site}
         if len(sites) <= MAX_SITES_IN_DETAIL:

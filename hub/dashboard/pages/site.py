@@ -118,10 +118,12 @@ def _text(devices: Sequence[DeviceSummary]) -> str:
     """Summarise how many replicas are healthy, down and moved."""
     replicas = [replica for each in devices for replica in each.replicas]
     badges = count_badges(each.badge for each in replicas)
-    healthy = badges.get("ok", 0)
+    unverified = sum(each.is_unverified for each in replicas)
+    healthy = badges.get("ok", 0) - unverified
     down = badges.get("down", 0)
     moved = sum(len(each.moved) for each in devices)
     parts = [f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"]
+    parts += [f"{unverified} not verified"] if unverified else []
     parts += [f"{down} down"] if down else []
     parts += [f"{moved} failed over to neighbours"] if moved else []
     return f"{', '.join(parts)}." if replicas else "Nothing runs here."

@@ -50,7 +50,8 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
     down = badges.get("down", 0)
     unreachable = sum(badges.get(each, 0) for each in UNREACHABLE_BADGES)
-    text = _replica_summary(badges, unreachable, down, expected)
+    unverified = sum(each.is_unverified for each in snapshot.replicas.values())
+    text = _replica_summary(badges, unreachable, down, expected, unverified)
     if isinf(snapshot.listens_since) or all(each.badge == "offline" for each in devices):
         text = (
             "The hub has no contact with any device. Check their power and uplink, and the broker."
@@ -104,16 +105,23 @@ def missing_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[Warni
     return tuple(banners)
 
 
-def _replica_summary(badges: dict[Badge, int], unreachable: int, down: int, expected: int) -> str:
+def _replica_summary(
+    badges: dict[Badge, int], unreachable: int, down: int, expected: int, unverified: int
+) -> str:
     """Summarise replica health; ``expected`` counts the replicas down for site maintenance."""
     total = sum(badges.values())
-    healthy = badges.get("ok", 0)
+    healthy = badges.get("ok", 0) - unverified
     if not total:
         return "Nothing is deployed yet."
     if healthy == total:
         return f"All {pluralise(total, 'replica')} {is_or_are(total)} healthy."
-    changing = total - healthy - unreachable - down
-    counts = {"on unreachable devices": unreachable, "in transition": changing, "down": down}
+    changing = total - healthy - unreachable - down - unverified
+    counts = {
+        "not verified": unverified,
+        "on unreachable devices": unreachable,
+        "in transition": changing,
+        "down": down,
+    }
     parts = [f"{count} {is_or_are(count)} {state}" for state, count in counts.items() if count]
     parts += [f"{expected} of them under maintenance"] if expected else []
     summary = f"{healthy} of {pluralise(total, 'replica')} {is_or_are(healthy)} healthy"

@@ -19,8 +19,9 @@ def test_finds_a_failed_rollout_with_its_reason() -> None:
     fleet.fail(2, rollout_hub.N3)
     fleet.decide()
     fleet.run(1, rollout_hub.N1, N2)
-    (text,) = stuck(fleet)
-    assert text.startswith("revision 2 of web failed and was rolled back: web/web@n3")
+    assert stuck(fleet) == []
+    (alert,) = detected(fleet.state, "rollout-failed")
+    assert alert.text.startswith("revision 2 of web failed and was rolled back: web/web@n3")
 
 
 def test_failed_rollout_names_the_devices_that_have_not_rolled_back() -> None:

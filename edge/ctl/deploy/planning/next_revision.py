@@ -71,7 +71,7 @@ def revision_to_deploy(
     is_needed = before and needs_rollout_status(before, request)
     status = fleet.hub.get_rollout_status(deployment.name)[0] if is_needed else None
     rollout = status if before and before.fallback else None
-    fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
+    fallback = wave_resolution.rollback_target(before, control, rollout)
     deployment = request.apply_rollout(deployment, devices, fallback)
     deployment = wave_resolution.with_current_sites(deployment, devices)
     if before and before.version == deployment.fallback == 1:

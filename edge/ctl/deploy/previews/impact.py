@@ -134,8 +134,25 @@ def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
         losses=tuple(_describe_downtime(staged, inputs)),
         shortages=truncate_device_warnings(_memory_shortages(staged, inputs)),
         notes=(*staged.notes, *outdated, *_emulated(staged, inputs)),
-        warnings=(*_fresh_volumes(staged, inputs), *_unmounted_volumes(staged, inputs)),
+        warnings=(
+            *_fresh_volumes(staged, inputs),
+            *_unmounted_volumes(staged, inputs),
+            *_empty_first_wave(staged, inputs),
+        ),
     )
+
+
+def _empty_first_wave(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+    """Warn if a percentage selects no canary. A later wave may be empty without harm."""
+    rollout = inputs.after.rollout
+    nodes = {each.node for each in plan.changes if each.node}
+    if rollout is None or rollout.waves[0].nodes or not nodes:
+        return
+    if all(waves.lot(plan.name, node) >= rollout.waves[0].share for node in nodes):
+        yield (
+            f"wave 1 ({revision_diff.format_wave(rollout.waves[0])}) has no device that runs"
+            f' {plan.name}, so updates can pause there; begin `waves` with a count, such as "1"'
+        )
 
 
 def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:

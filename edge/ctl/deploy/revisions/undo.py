@@ -157,13 +157,18 @@ def recompute_rollout_waves(
 ) -> Deployment:
     """Return a revision with its rollout waves recomputed for the fleet's current devices.
 
-    Waves keep only the devices that still exist, because an empty wave could never pass. Without
-    rollout settings, all devices update at once.
+    Waves keep only the devices that still exist, because an empty wave could never pass. A lost
+    canary is replaced. Without rollout settings, all devices update at once.
     """
     deployment = wave_resolution.with_current_sites(deployment, fleet)
     if deployment.rollout is None or not overrides.has_replicas(deployment):
         return deployment
-    rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
+    rollout = deployment.rollout
+    names = [each.name for each in wave_resolution.rank_canaries(deployment.name, fleet)]
+    first, *later = rollout.waves
+    if first.nodes and set(first.nodes).isdisjoint(names):
+        rollout = replace(rollout, waves=(replace(first, nodes=tuple(names[:1])), *later))
+    rollout = _with_existing_devices(rollout, set(names))
     return replace(deployment, rollout=rollout, fallback=fallback)
 
 

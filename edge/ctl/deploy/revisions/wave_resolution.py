@@ -3,8 +3,8 @@
 A wave written as a count or a label becomes a list of device names. A count chooses among the
 devices that already run the deployment and will keep it, because only they can soon show that the
 new revision is healthy. If there are none, it chooses among the devices that will run it. Devices
-are ordered by a hash of their name, so the same ones go first each time. Percentages stay
-percentages. A wave that adds no device is dropped.
+that work come first, ordered by a hash of their name, so the same ones go first each time.
+Percentages stay percentages. A wave that adds no device is dropped.
 """
 
 from collections import Counter
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import FAILING_STATES
+from edge.conditions import FAILING_STATES, unverified_code
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.deploy.revisions.site_waves import MAX_NAMES_PER_WAVE, RolloutDevice, SiteWaveBuilder
 from edge.documents import Control, Deployment
@@ -25,7 +25,7 @@ from edge.names import NodeName, Slot, workload_of
 from edge.placement import NodeView
 from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
-from edge.rollout.waves import lot
+from edge.rollout.waves import finder, lot
 from edge.rollout_status import (
     ROLLBACK_PHASES,
 )
@@ -45,7 +45,7 @@ def rollout_devices(
     for slot, node in places.items():
         workloads.setdefault(node, set()).add(workload_of(slot))
     current = set(where.values())
-    failing = {row.node for row in rows if row.slot in where and row.state in FAILING_STATES}
+    failing = {row.node for row in rows if row.slot in where and _cannot_test(row)}
     return tuple(
         RolloutDevice(
             name=view.name,
@@ -58,6 +58,19 @@ def rollout_devices(
         )
         for view in views
         if view.name in workloads
+    )
+
+
+def _cannot_test(row: ReplicaRow) -> bool:
+    is_restarting = row.restarts > 0 and not row.healthy
+    is_failing = row.state in FAILING_STATES or row.is_marked_unhealthy or is_restarting
+    return is_failing or unverified_code(row) == "clock"
+
+
+def rank_canaries(deployment: str, fleet: Iterable[RolloutDevice]) -> list[RolloutDevice]:
+    """Return the devices in the order in which they are chosen to test a revision."""
+    return sorted(
+        fleet, key=lambda e: (not e.is_online, e.is_failing, lot(deployment, e.name), e.name)
     )
 
 
@@ -80,7 +93,25 @@ def with_rollout_settings(
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
     rollout = replace(draft.template, waves=tuple(waves.waves))
+    if draft.waves[0].count == 1 and any(each.deploy_keys for each in deployment.workloads):
+        rollout = _with_spare_canary(deployment.name, rollout, fleet)
     return replace(deployment, rollout=rollout, fallback=fallback if has_replicas else 0)
+
+
+def _with_spare_canary(name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]) -> Rollout:
+    """Add a device with the canary's workloads to its wave, as a release cannot change the waves.
+
+    The last wave must keep a device, or nothing would wait for a canary.
+    """
+    first, *later = rollout.waves
+    canary = next((each for each in fleet if first.nodes == (each.name,)), None)
+    wave_of = finder(name, rollout)
+    last = [each for each in rank_canaries(name, fleet) if wave_of(each.name) == len(later)]
+    if canary is None or first.sites or len(last) <= 1:
+        return rollout
+    spares = [each.name for each in last if each.workloads >= canary.workloads]
+    pair = replace(first, nodes=tuple(sorted((canary.name, *spares[:1]))))
+    return replace(rollout, waves=(pair, *later))
 
 
 def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
@@ -101,33 +132,35 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
 
 
 def rollback_target(
-    before: Deployment | None,
-    rows: Sequence[ReplicaRow],
-    control: Control | None = None,
-    status: RolloutRow | None = None,
+    before: Deployment | None, control: Control | None = None, status: RolloutRow | None = None
 ) -> int:
-    """Return the revision that a new revision rolls back to if it fails; 0 for none.
+    """Return the last revision that passed for every workload; 0 for none.
 
-    This is the `serving_revision`, unless its unfinished rollout has not tested every workload.
+    That is ``before``, or else its own rollback target.
     """
     if before is None:
         return 0
-    if before.fallback and status and _has_untested_workload(before, rows, status):
-        return before.fallback
-    return serving_revision(before, rows, control, status)
+    if not before.fallback:
+        return before.version
+    has_passed = status is not None and _has_passed(status)
+    is_serving = has_passed and not awaits_promotion(before, control)
+    return before.version if is_serving else before.fallback
 
 
-def _has_untested_workload(
-    revision: Deployment, rows: Iterable[ReplicaRow], status: RolloutRow
-) -> bool:
-    """Return whether an unfinished rollout has a workload that is healthy only on its fallback."""
-    if status.phase == "done":
+def _has_passed(status: RolloutRow) -> bool:
+    """Return whether a revision has passed for every workload, and no wave is closed to it.
+
+    Devices accept a rollback target in any wave. A finished rollout has excused the workloads that
+    were offline or also fail on the old revision; they must not pin the target for ever.
+    """
+    units = status.units
+    if status.phase in ROLLBACK_PHASES or any(each.unverified == "failed" for each in units):
         return False
-    healthy = [row for row in rows if row.deployment == revision.name and row.healthy]
-    old = {workload_of(row.slot) for row in healthy if row.revision == revision.fallback}
-    new = {workload_of(row.slot) for row in healthy if row.revision == revision.version}
-    passed = {workload_of(unit.slot) for unit in status.units if unit.proved}
-    return any(name in revision.workloads_by_name for name in old - new - passed)
+    passed = {workload_of(each.slot) for each in units if each.proved}
+    untested = [each for each in units if workload_of(each.slot) not in passed]
+    if status.phase == "done":
+        return not any(each.bad and each.healthy for each in untested)
+    return bool(passed) and not (untested or any(e.bad or e.wave > status.wave for e in units))
 
 
 def serving_revision(
@@ -180,7 +213,7 @@ class _WaveBuilder:
 
     def __init__(self, deployment: str, fleet: Sequence[RolloutDevice]) -> None:
         self._deployment = deployment
-        self._fleet = sorted(fleet, key=lambda each: (self._lot(each), each.name))
+        self._fleet = rank_canaries(deployment, fleet)
         self._named: set[str] = set()
         self._share = 0
         self.waves: list[Wave] = []

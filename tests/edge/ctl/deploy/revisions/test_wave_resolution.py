@@ -180,8 +180,8 @@ def row(revision, *, healthy=True, deployment="web"):
 
 
 def test_rollback_target_is_the_previous_revision():
-    assert wave_resolution.rollback_target(None, []) == 0
-    assert wave_resolution.rollback_target(a.deployment("web", 4), [row(3), row(3)]) == 4
+    assert wave_resolution.rollback_target(None) == 0
+    assert wave_resolution.rollback_target(a.deployment("web", 4)) == 4
 
 
 @pytest.mark.parametrize(
@@ -196,9 +196,9 @@ def test_rollback_target_is_the_previous_revision():
         ([row(1), row(1)], 4),
     ],
 )
-def test_rollback_target_is_the_healthier_revision_after_a_failure(rows, expected):
+def test_serving_revision_is_the_healthier_one_after_a_failure(rows, expected):
     before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
-    assert wave_resolution.rollback_target(before, rows) == expected
+    assert wave_resolution.serving_revision(before, rows, None, None) == expected
 
 
 def offline(version, *, proved=False):
@@ -221,10 +221,35 @@ def offline(version, *, proved=False):
         ("done", [], [offline(4, proved=True), offline(2), offline(2)], 4),
     ],
 )
-def test_failed_or_untried_revision_is_not_the_rollback_target(phase, rows, units, expected):
+def test_failed_or_untried_revision_is_not_serving(phase, rows, units, expected):
     before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
     status = RolloutRow(name="web", version=4, fallback=2, phase=phase, units=tuple(units))
-    assert wave_resolution.rollback_target(before, rows, None, status) == expected
+    assert wave_resolution.serving_revision(before, rows, None, status) == expected
+
+
+PASSED = {"proved": True, "healthy": True}
+
+
+@pytest.mark.parametrize(
+    ("phase", "second_web", "db", "expected"),
+    [
+        ("rolling", {}, PASSED, 4),
+        ("rolling", PASSED, {"healthy": True}, 2),
+        ("rolling", {"wave": 2}, PASSED, 2),
+        ("paused", {"bad": True}, PASSED, 2),
+        ("aborted", PASSED, PASSED, 2),
+        ("done", PASSED, {"bad": True, "healthy": True}, 2),
+        ("done", PASSED, {"bad": True}, 4),
+        ("done", PASSED, PASSED | {"unverified": "reload"}, 4),
+        ("done", PASSED, {"proved": True, "unverified": "failed"}, 2),
+    ],
+)
+def test_rollback_target_has_passed_for_every_workload(phase, second_web, db, expected):
+    before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
+    states = {"web/web.1": PASSED, "web/web.2": second_web, "web/db.1": db}
+    units = tuple(UnitRow(slot=slot, node="n1", **each) for slot, each in states.items())
+    status = RolloutRow(name="web", version=4, fallback=2, phase=phase, wave=1, units=units)
+    assert wave_resolution.rollback_target(before, None, status) == expected
 
 
 def test_settings_compare_equal_regardless_of_device_names():
@@ -254,4 +279,5 @@ def test_unpromoted_blue_green_is_never_the_rollback_target(word, expected):
     """Even if it is healthy, it has not served any client."""
     rollout = a.rollout(strategy="blue-green")
     before = a.deployment("web", 4, rollout=rollout, fallback=2)
-    assert wave_resolution.rollback_target(before, [row(4), row(4)], word) == expected
+    status = RolloutRow(name="web", version=4, phase="done")
+    assert wave_resolution.rollback_target(before, word, status) == expected

@@ -1,0 +1,79 @@
+"""Records whether a replica has ever started and become healthy with its present settings.
+
+A replica can count as healthy without that: outside its operating hours, and after ``reload``,
+because a program may reject its new files and keep the old ones. It then has the condition
+``unverified``, until a process that started with these settings is healthy and has passed any bake
+time. A failure before that stays reported, also while the replica is paused again.
+"""
+
+import hashlib
+from collections.abc import Iterable
+
+import msgspec
+from msgspec import Struct
+
+from node.containers import container_spec
+from node.containers.config.config_mounts import config_files_digest
+from node.containers.container_spec import HostSettings
+from node.containers.replica import Container, Replica
+from node.device.state_files import StateFile
+from node.rollout.bake_time import HealthSample
+from node.rollout.crash_loops import is_crash_looping
+
+
+class Verification(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is known about one replica's settings, which are given by `settings_digest`."""
+
+    settings: str = ""
+    verified: str = ""
+    """The last settings that worked."""
+    reloaded_process: str = ""
+    """The key of a process that started with other files."""
+    code: str = ""
+    """The code of the condition ``unverified``, or "" for none."""
+
+
+VERIFICATIONS_FILE = StateFile("verified.json", dict[str, Verification], on_damage="ignore")
+
+
+def settings_digest(replica: Replica, host: HostSettings) -> str:
+    """Return a digest of a replica's container, files and health check."""
+    settings = (
+        container_spec.spec_digest(replica, host),
+        container_spec.image_id(replica, host.architecture),
+        config_files_digest(replica.workload.files),
+        replica.workload.health,
+    )
+    return hashlib.sha256(msgspec.json.encode(settings)).hexdigest()
+
+
+def find_reloaded_process(
+    before: Verification, replica: Replica, containers: Iterable[Container], host: HostSettings
+) -> str:
+    """Return the key of a replica's process if it has got or is about to get new files, or ""."""
+    if not (replica.workload.reload and replica.workload.files):
+        return ""
+    files = config_files_digest(replica.workload.files)
+    spec = container_spec.spec_digest(replica, host)
+    identity = (replica.slot, spec, container_spec.image_id(replica, host.architecture))
+    running = (e for e in containers if e.is_running and (e.slot, e.spec, e.image_id) == identity)
+    reloaded = (e for e in running if e.files != files or e.process_key == before.reloaded_process)
+    return next((each.process_key for each in reloaded), "")
+
+
+def update_verification(
+    before: Verification, settings: str, reloaded: str, sample: HealthSample, *, is_baking: bool
+) -> Verification:
+    """Return a replica's record after a reconcile pass."""
+    if settings == before.verified or (sample.is_healthy and not (reloaded or is_baking)):
+        return Verification(settings=settings, verified=settings)
+    code = before.code if settings == before.settings else ""
+    if code and (sample.is_unhealthy or is_crash_looping(sample)):
+        code = "failed"
+    elif reloaded and sample.is_healthy:
+        code = "reload"
+    elif sample.is_paused and code != "failed":
+        code = "hours"
+    return Verification(
+        settings=settings, verified=before.verified, reloaded_process=reloaded, code=code
+    )

@@ -1,0 +1,109 @@
+"""Which devices test a revision, and which revision a later one returns to."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge import documents
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.output.exits import ExitCode
+from edge.ctl.waiting import data_report
+from edge.sim import fleet as sim_fleet
+from tests.sim import test_commands
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
+from tests.sim.test_rollout_obstacles import CANARY, canary_of, newest, running
+from tests.sim.test_unverified_replicas import EVERYWHERE, NEW
+from tests.support import deploy_keys
+
+pytestmark = pytest.mark.long
+world = test_commands.world
+PARALLEL = CANARY | {"max_unavailable": "100%"}
+
+
+def devices_that_ran(world, workload: str, version: int) -> set[str]:
+    runs = (each for each in world.container_runs if each.workload.name == workload)
+    return {each.node for each in runs if each.version == version}
+
+
+def test_workload_that_the_canary_lacks_is_tested_on_one_device(world) -> None:
+    assert deploy(world, {"web": EVERYWHERE}, rollout=PARALLEL) == ExitCode.OK
+    for name in sorted(world.nodes.keys() - {canary_of(world).name}):
+        assert run(world, f"node label {name} role=till") == ExitCode.OK
+    till = SERVICE | {"every": "role=till"}
+    assert deploy(world, {"web": EVERYWHERE, "till": till}, rollout=PARALLEL) == ExitCode.OK
+    broken = {"web": EVERYWHERE, "till": till | CRASH}
+    assert deploy(world, broken, rollout=PARALLEL) == ExitCode.ROLLOUT_FAILED
+    assert len(devices_that_ran(world, "till", 3)) == 1
+
+
+@pytest.mark.parametrize(("first", "is_empty"), [("1%", True), ("99%", False), ("1", False)])
+def test_deploy_warns_of_an_empty_first_wave(world, first, is_empty) -> None:
+    assert deploy(world, {"web": EVERYWHERE}) == ExitCode.OK
+    rollout = CANARY | {"waves": [first, "100%"]}
+    assert (deploy(world, {"web": EVERYWHERE | NEW}, rollout=rollout) != ExitCode.OK) == is_empty
+    assert any(each.text.startswith("warning: wave 1") for each in world.trace.lines) == is_empty
+
+
+def deploy_with_key(world, web) -> None:
+    now = world.hub.now
+    keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
+    keys = replace(keys, fleet=sim_fleet.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
+    assert not world.hub.submit(documents.sign(keys, sim_fleet.signing_key("root")))
+    assert deploy(world, {"web": web | {"deploy_keys": ["ci"]}}, rollout=PARALLEL) == ExitCode.OK
+
+
+def release(world) -> int:
+    """Sign the next revision with a deploy key, and return the result of its rollout."""
+    before = newest(world)
+    image = deploy_keys.image("app", "2", reference=before.workloads[0].image.reference)
+    image = replace(image, platforms=sim_fleet.fake_image(NEW["image"]).platforms)
+    parent = world.hub.state.ledger.heads[before.stream].digest
+    revision = deploy_keys.release(before, images={"web": image}, parent=parent)
+    assert not world.hub.submit(documents.sign(revision, deploy_keys.CI))
+    return run(world, "rollout watch shop --timeout 60s")
+
+
+@pytest.mark.parametrize("index", [0, -1])
+def test_release_finishes_while_a_canary_is_dead(world, index) -> None:
+    deploy_with_key(world, EVERYWHERE)
+    world.nodes[newest(world).rollout.waves[0].nodes[index]].cut_power()
+    assert release(world.run_for(60)) == ExitCode.OK
+    assert running(world, "web") == [2, 2]
+
+
+def test_broken_release_does_not_reach_the_spare_canary(world) -> None:
+    deploy_with_key(world, EVERYWHERE)
+    for device in world.nodes.values():
+        device.containers.find_fault = lambda run: "crash" if run.version == 2 else ""
+    assert release(world) == ExitCode.ROLLOUT_FAILED
+    assert len(devices_that_ran(world, "web", 2)) == 1
+
+
+def test_undo_replaces_a_lost_canary(world) -> None:
+    assert deploy(world, {"web": EVERYWHERE | CRASH}) == ExitCode.ROLLOUT_FAILED
+    assert deploy(world, {"web": EVERYWHERE}, rollout=PARALLEL) == ExitCode.OK
+    assert run(world, f"node revoke {canary_of(world).name} --yes") == ExitCode.OK
+    assert run(world.run_for(10), "rollout undo shop --to 1 --yes") == ExitCode.ROLLOUT_FAILED
+    assert len(devices_that_ran(world, "web", 3)) == 1
+
+
+def test_revision_that_is_healthy_but_has_not_passed_is_no_rollback_target(world) -> None:
+    assert deploy(world, {"web": EVERYWHERE}) == ExitCode.OK
+    slow = {"healthy_for": "5m", "max_unavailable": "100%"}
+    assert deploy(world, {"web": EVERYWHERE | NEW}, rollout=slow) == ExitCode.TIMED_OUT
+    assert deploy(world, {"web": EVERYWHERE | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    assert running(world.run_for(20), "web") == [1, 1, 1]
+
+
+def test_advised_undo_skips_stopped_and_failed_revisions(world) -> None:
+    def advice() -> str:
+        with open_fleet(None) as fleet:
+            return data_report.undo_advice(fleet, fleet.snapshot.require_deployment("shop"), 4)
+
+    assert deploy(world, {"db": SERVICE}) == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    assert run(world, "stop shop --yes") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | NEW | CRASH}) == ExitCode.ROLLOUT_FAILED
+    command = advice().split("`")[1].removeprefix("edgectl ")
+    assert run(world, f"{command} --yes") == ExitCode.OK
+    assert running(world, "db") == [5]
+    assert not advice()
