@@ -4,15 +4,72 @@ A deploy during a rollout leaves some replicas on a *superseded* revision: one t
 newest nor its rollback target. They keep its settings until the new rollout reaches them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from edge.documents import Deployment
+from msgspec import Struct
+
+from edge.documents import Deployment, PlanSlot
 from edge.model import Workload
 from edge.names import deployment_of, workload_of
-from edge.placement import slot_kinds
+from edge.placement import colocation, slot_kinds
 
 RevisionsByKey = Mapping[tuple[str, int], Deployment]
 """(Deployment name, revision number) → revision."""
+
+
+class ReplicaSettings(Struct, frozen=True):
+    """The revision from which a replica takes its failover mode, lease, group and secrets."""
+
+    revision: Deployment
+    is_pinned: bool = False
+    """Whether its group was updated without it. It keeps its lease, but does not fail over."""
+
+
+def replica_settings(
+    slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey, newest: Deployment
+) -> ReplicaSettings | None:
+    """Return a replica's settings by the ``recorded`` revisions, or None if they do not say.
+
+    They are those of its unit, except that it needs a lease while its own revision is ``strict``.
+    """
+    unit = unit_revision(slot, recorded, revisions, newest)
+    if unit is None:
+        return None
+    own = replica_spec(slot, recorded.get(slot, 0), revisions)
+    updated = replica_spec(slot, 0, {}, unit)
+    if own and own[1].failover == "strict":
+        if updated is None and is_outgoing(own[0].version, newest):
+            return ReplicaSettings(own[0], is_pinned=True)
+        if updated and updated[1].failover != "strict":
+            return ReplicaSettings(own[0])
+    if own and own[1].failover == "none" and not newest.fallback:
+        return ReplicaSettings(own[0])  # it has not been assigned yet, so voters may refuse a lease
+    return ReplicaSettings(unit)
+
+
+def unit_revision(
+    slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey, newest: Deployment
+) -> Deployment | None:
+    """Return the revision of a replica, or of its `together` group; None if it is unknown.
+
+    A group's members restart one by one, but the group has changed with the first of them. An old
+    group's records count only while they cover all of it, because the hub may have dissolved it.
+    """
+    if not newest.fallback:
+        return newest if slot in recorded else None
+    own = revisions.get((newest.name, recorded.get(slot, 0)))
+    if not any(each.together for each in revisions.values() if each.name == newest.name):
+        return own
+    key = colocation.colocation_group_key(slot)
+    siblings = (each for each in recorded if deployment_of(each) == newest.name)
+    members = {e: recorded[e] for e in siblings if colocation.colocation_group_key(e) == key}
+    highest = revisions.get((newest.name, max(members.values(), default=0)))
+    is_member = highest and highest.together and replica_spec(slot, 0, {}, highest)
+    unit = highest if is_member or (own and own.together) else own
+    if unit and unit.together and unit.version < newest.version:
+        signed = {each.name for each in unit.workloads if slot_kinds.is_active(each)}
+        return unit if signed.issubset(map(workload_of, members)) else None
+    return unit
 
 
 def replica_spec(
@@ -38,3 +95,11 @@ def is_outgoing(version: int, newest: Deployment | None) -> bool:
 def is_superseded(version: int, newest: Deployment | None) -> bool:
     """Return whether a revision is outgoing, but not the rollback target."""
     return newest is not None and is_outgoing(version, newest) and version != newest.fallback
+
+
+def superseded_in_plan(
+    entries: Iterable[PlanSlot], newest: Mapping[str, Deployment]
+) -> set[tuple[str, int]]:
+    """Return the superseded revisions that a site still runs, which a standby needs."""
+    planned = {(deployment_of(each.slot), each.version) for each in entries}
+    return {(name, each) for name, each in planned if is_superseded(each, newest.get(name))}

@@ -14,9 +14,10 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from edge import topics
+from edge import site_features, topics
 from edge.documents import Plan, kinds
 from edge.names import FleetName, deployment_of
+from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Ledger
 from hub.broker import messages
 from hub.fleet import document_cache
@@ -74,17 +75,31 @@ def failover_plan_message(
     readable = status.filter_readable(needed)
     candidates = (each for each in readable if is_urgent or each.digest not in revisions)
     missing = tuple(messages.missing_documents(candidates, held))
-    reserved = len(signed_plan.envelope) + JSON_COMMA_BYTES
-    fitted = document_cache.documents_within_size_limit(iter(missing), reserved, 1)
+    last = (signed_plan, *(() if is_current else _superseded_revisions(source, plan, signed_plan)))
+    reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)
+    fitted = document_cache.documents_within_size_limit(iter(missing), reserved, len(last))
     is_retained = len(plan.members) <= LARGE_SITE_DEVICE_COUNT and fitted == missing
     return RetainedMessage(
         topic=topic,
-        documents=(*missing, signed_plan) if is_retained else (signed_plan,),
+        documents=(*missing, *last) if is_retained else last,
         unretained=() if is_retained else missing,
         surplus=frozenset(each.digest for each in held.values()) | has_digests | revisions,
         surplus_max=MAX_ALREADY_DELIVERED_DOCUMENTS if is_retained else math.inf,
         rank=messages.PUBLISH_ORDER_PLAN if is_urgent else messages.PUBLISH_ORDER_LATER,
     )
+
+
+def _superseded_revisions(
+    source: FailoverPlanDocuments, plan: Plan, signed_plan: CachedDocument
+) -> tuple[CachedDocument, ...]:
+    """Return the old revisions that a standby needs. It accepts them only after the plan."""
+    if not site_features.has_transitions(plan):
+        return ()
+    keys = sorted(superseded_in_plan(plan.slots, source.ledger.deployments))
+    later = (key for key in keys if key[1] > source.ledger.deployments[key[0]].fallback)
+    revisions = (e for name, number in later for e in source.cache.old_revisions(name, [number]))
+    reserved = len(signed_plan.envelope) + JSON_COMMA_BYTES
+    return document_cache.documents_within_size_limit(revisions, reserved, 1)
 
 
 def plan_document_names(ledger: Ledger, plan: Plan) -> tuple[str, ...]:

@@ -102,10 +102,14 @@ class DocumentCache(Struct):
         if kind != "deployment":
             return
         handover = self.history.handovers.get(name, ())[-1:]
-        for number in sorted({cached.fallback, *handover} - {0, *cached.counter}):
+        yield from self.old_revisions(name, {cached.fallback, *handover} - {0, *cached.counter})
+
+    def old_revisions(self, name: str, numbers: Iterable[int]) -> Iterator[CachedDocument]:
+        """Yield those of a deployment's revisions that the hub still has, oldest first."""
+        for number in sorted(numbers):
             if revision := self.history.revision(name, number):
                 yield CachedDocument(
-                    stream=cached.stream,
+                    stream=f"deployment/{name}",
                     counter=(number,),
                     digest=revision.digest,
                     envelope=revision.envelope,

@@ -35,7 +35,7 @@ from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
-from hub.placement import colocation, fencing, moves, offline_sites, successors
+from hub.placement import colocation, fencing, kept_revisions, moves, offline_sites, successors
 from hub.placement.colocation import TakenOverReplicas
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
@@ -148,7 +148,10 @@ def compute_assignment_changes(
     places = {slot: node for slot, node in places.items() if slot not in deferred}
     places = _drop_renamed(desired, places)
     places = _drop_predecessors(desired, current, previous, places)
-    waiting, lease_ends = _fenced_slots(desired, current, previous, known_owners, places)
+    to_fence = {
+        s: node for s, node in places.items() if not _follows_data(desired, current, s, node)
+    }
+    waiting, lease_ends = _fenced_slots(desired, current, previous, known_owners, to_fence)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
     for slot in _replicas_away_from_data(desired, current, owners):
@@ -255,6 +258,11 @@ def _revert_causeless_moves(
         )
         if slot in current.handed_over or not may_leave:
             places[slot] = holder
+        if node and slot not in desired.places:
+            spec = _old_spec(desired, slot, place.version)
+            plan = current.plans.get(node.site)
+            if device := kept_revisions.device_with_data(spec, place, node, plan):
+                places[slot] = device
     return _colocated(desired, previous, owners, places)
 
 
@@ -400,7 +408,8 @@ def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | Non
     """Return a replica's deployment and workload, at the revision that it should run."""
     spec = moves.find_replica_spec(desired.deployments, slot)
     version = desired.versions.get(slot)
-    spec = spec or _old_spec(desired, slot, version or 0)
+    if spec is None or (version and version != spec[0].version):
+        spec = _old_spec(desired, slot, version or 0) or spec
     if spec is None or version is None:
         return spec
     return msgspec.structs.replace(spec[0], version=version), spec[1]
@@ -427,6 +436,21 @@ def _new_owners(
             owner = ReplicaOwner(node=node, term=highest + 1)
         owners[slot] = owner
     return owners
+
+
+def _follows_data(
+    desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, node: NodeName
+) -> bool:
+    """Return whether a replica in a rollout has stopped, and its data was handed to ``node``.
+
+    It moves at once, because an unassigned replica has no revision to keep.
+    """
+    owner = current.slot_owners.get(slot) if slot in desired.versions else None
+    if owner is None or owner.node == node:
+        return False
+    holder = current.statuses.get(owner.node)
+    plan = current.plans.get(current.statuses[node].site)
+    return bool(holder and node == kept_revisions.handover_target(slot, owner.term, holder, plan))
 
 
 def _replicas_away_from_data(

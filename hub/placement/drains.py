@@ -73,11 +73,12 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
 
 
 def _spec_for(inputs: DrainInput, slot: Slot, holder: DeviceStatus) -> moves.WorkloadSpec | None:
-    """Return a replica's newest settings, or its own if a later wave of a rollout removes it."""
+    """Return a replica's own settings; None if its site has begun an update that removes it."""
     spec = moves.find_replica_spec(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     if spec or plan is None:
-        return spec
+        version = next((each.version for each in holder.replicas if each.slot == slot), 0)
+        return replica_spec(slot, version, inputs.outgoing) or spec
     versions = {e.version for e in plan.slots if deployment_of(e.slot) == deployment_of(slot)}
     return replica_spec(slot, versions.pop(), inputs.outgoing) if len(versions) == 1 else None
 

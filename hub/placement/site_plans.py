@@ -111,6 +111,8 @@ class _Movable(Struct, frozen=True, kw_only=True):
 
     slot: PlanSlot
     workload: Workload
+    running: Workload
+    """The workload at the revision that its owner reports, with which a takeover continues."""
 
 
 class _Needs(Struct, frozen=True, kw_only=True):
@@ -228,6 +230,9 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
         for _, name, place in holders.values()
         if (group := _unleased_group(inputs, inputs.statuses[name], place))
     }
+    # Until a move has ended, its source needs to know the revision that describes the data.
+    data = (each for status in inputs.statuses.values() for each in status.data or ())
+    moving = {slot for each in data if each.hand_to for slot in each.slots}
     sites: dict[str, list[_Movable]] = {}
     for slot, (_, name, assigned) in sorted(holders.items()):
         place = assigned
@@ -237,15 +242,21 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
         if spec is None:
             continue
         holder = inputs.statuses[name]
+        version = next((e.version for e in holder.replicas if e.slot == slot), place.version)
+        running = inputs.targets.spec_for_replica(slot, version) or spec
         is_shared = moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])
-        if not (is_shared or moves.is_data_sent_to_neighbours(spec, slot, holder)):
+        if not (
+            is_shared or slot in moving or moves.is_data_sent_to_neighbours(spec, slot, holder)
+        ):
             continue
         is_unleased = spec[1].failover == "strict" and (name, _group_key(spec, slot)) in unleased
         term = 0 if is_unleased else place.term
         entry = PlanSlot(
             slot=slot, node=name, device=holder.device, version=place.version, term=term
         )
-        sites.setdefault(holder.site, []).append(_Movable(slot=entry, workload=spec[1]))
+        sites.setdefault(holder.site, []).append(
+            _Movable(slot=entry, workload=spec[1], running=running[1])
+        )
     return sites
 
 
@@ -415,7 +426,11 @@ def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
 
 
 def _needs(movable: Iterable[_Movable], site: str) -> _Needs:
-    specs = {(deployment_of(each.slot.slot), each.workload.name): each.workload for each in movable}
+    specs = {
+        (deployment_of(each.slot.slot), id(workload)): workload
+        for each in movable
+        for workload in (each.workload, each.running)
+    }
     secrets = (
         name
         for (owner, _), each in specs.items()

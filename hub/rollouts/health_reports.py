@@ -362,6 +362,10 @@ def _needed_proofs(
     # Removing a slot of the new revision counts as a rollback too.
     updates = bool(assigned - running)
     rolls_back = bool(running - assigned)
+    # A copy's data may be from the new revision, which then only a rollback may replace.
+    reported = {each.slot for each in status.replicas}
+    arriving = (e for e in assignment.replicas if e.deployment == name and e.slot not in reported)
+    rolls_back |= bool(status.data) and any(arriving)
     rolls_back |= assignment.ahead  # an earlier offline bundle may have updated the device
     wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()

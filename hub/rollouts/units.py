@@ -21,7 +21,7 @@ from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
-from hub.placement import assignments, moves
+from hub.placement import assignments, kept_revisions, moves
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.needs import with_dependencies
@@ -324,8 +324,12 @@ def _source(
         return node, nodes.get(node)
     holder = assignments.current_replica_owner(snapshot.current, slot, nodes)
     status = snapshot.statuses.get(holder)
-    if status is None or moves.is_drained_or_revoked(status):
+    if status is None:
         return node, None
+    if moves.is_drained_or_revoked(status):
+        plan = snapshot.current.plans.get(status.site)
+        version = kept_revisions.kept_revision(slot, status, snapshot.statuses[node], plan)
+        return node, replace(nodes[holder], version=version) if version else None
     return holder, nodes[holder]
 
 

@@ -18,7 +18,8 @@ from edge import documents
 from edge.errors import StoreError
 from edge.events.details import DeviceEventFields
 from edge.model import Facts, ReplicaPlace
-from edge.names import Slot, deployment_of
+from edge.names import Slot, deployment_of, workload_of
+from edge.placement.replica_revisions import is_superseded, superseded_in_plan
 from edge.trust import Ledger
 from edge.upgrades import waves
 from node.containers.replica import Replica
@@ -32,7 +33,6 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.device.problems import DeviceProblems
-from node.device.store import superseded_revisions_in_plan
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
@@ -97,7 +97,7 @@ class Agent:
         for name in store.repaired:
             emit("damaged", name, "the file was corrupt and was restored from its copy")
         self._load_revisions()
-        self.recompute_desired_state()
+        self.recompute_desired_state(may_prune=False)  # the revision records are not loaded yet
 
     @property
     def ledger(self) -> Ledger:
@@ -134,7 +134,7 @@ class Agent:
             self.recompute_desired_state()
         return has_new or has_reports
 
-    def recompute_desired_state(self) -> None:
+    def recompute_desired_state(self, *, may_prune: bool = True) -> None:
         """Recompute the desired state and save it before anything acts on it.
 
         Nothing changes if it cannot be saved, or while the signed document with this device's
@@ -170,8 +170,10 @@ class Agent:
             return
         self.receiver.pending_stops.forget_saved(ledger)
         self._set_assigned(decision.places)
+        if not may_prune:
+            return
         with suppress(StoreError):  # the next call prunes what is left
-            used = (*self.assigned.values(), *self.rollback_targets())
+            used = (*self.assigned.values(), *self.rollback_targets(), *self._recorded_replicas())
             self.device.store.prune(ledger, used)
 
     def _record_decision(self, decision: DesiredState) -> None:
@@ -190,6 +192,17 @@ class Agent:
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
         """Return the replicas at the older revisions that a rollback may still need."""
         return rollback_targets(self.assigned, self.rollouts.bake.state)
+
+    def _recorded_replicas(self) -> list[ReplicaPlace]:
+        """Return the neighbours' replicas whose superseded revisions a takeover would need."""
+        ownership = self.site_decision.ownership
+        return [
+            ReplicaPlace(
+                slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
+            )
+            for slot, version in (*ownership.recorded.items(), *ownership.writers.items())
+            if is_superseded(version, self.ledger.deployments.get(name := deployment_of(slot)))
+        ]
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
         """Replace the assigned replicas, and log every rollback."""
@@ -313,6 +326,7 @@ class Agent:
     def refused_takeovers(self, slots: Iterable[str]) -> dict[str, str]:
         """Return the neighbours' replicas that a rollout keeps off this device, with the reason."""
         staged = {name for name, each in self.ledger.deployments.items() if each.fallback}
+        staged.update(map(deployment_of, self.site_decision.ownership.writers))
         others = [e for e in slots if e not in self.assigned and deployment_of(e) in staged]
         if not others:
             return {}
@@ -434,9 +448,9 @@ class Agent:
 
     def _load_revisions(self) -> None:
         """Load the newest revisions, those that run at the site, and the rollback targets."""
-        places = (*self.assigned.values(), *self.rollback_targets())
+        places = (*self.assigned.values(), *self.rollback_targets(), *self._recorded_replicas())
         used = [(each.deployment, each.version) for each in places]
-        used += sorted(superseded_revisions_in_plan(self.ledger))
+        used += sorted(superseded_in_plan(self.ledger.plan_slots, self.ledger.deployments))
         announced = self.site_decision.ownership.superseded
         used += [(deployment_of(slot), version) for slot, version in announced.items()]
         newest = self.ledger.deployments

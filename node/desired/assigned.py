@@ -90,7 +90,7 @@ def check_assignment(
         offers = offline.bundle_candidates(assignment, places, removed, rules)
     else:
         offers = {
-            place.slot: (revision_choice.assigned_candidate(place, current.get(place.slot), rules),)
+            place.slot: revision_choice.assigned_candidates(place, current.get(place.slot), rules)
             for place in assignment.replicas
         }
     kept = _kept_replicas(current, {slot: each[0].place for slot, each in offers.items()}, rules)

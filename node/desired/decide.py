@@ -24,7 +24,7 @@ from edge.trust import Refused
 from node.containers.replica import Hold, OtherRuns
 from node.desired import assigned, desired_replicas, update_order
 from node.desired.observed import ObservedState
-from node.rollout import revision_choice
+from node.rollout import inferred_revisions, revision_choice
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
 from node.rollout.revision_choice import Candidates, RevisionChoice
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
@@ -55,6 +55,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """The replicas that have stopped for a move, and are not yet healthy on its target."""
     standby: frozenset[str] = frozenset()
     """The replicas whose data this device has a copy of."""
+    writers: Mapping[str, int] = field(default_factory=dict)
+    """As in `ReplicaOwnership`."""
     stored: frozenset[str] = frozenset()
     """The replicas for whose replicated or moving data this device has any role."""
 
@@ -139,7 +141,7 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     present = dict(inputs.places)
     for slot in sorted({*checked.offers, *checked.kept, *ownership.ours}):
         choice = _choose(checked.candidates(slot), checked.current.get(slot), policy)
-        if missed := _missed_update(checked.candidates(slot), inputs):
+        if missed := _missed_update(choice, checked.candidates(slot), inputs):
             choice = missed
             present.pop(slot, None)  # no hold may keep the old revision
         state.refused += choice.refused
@@ -159,31 +161,35 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     return state
 
 
-def _missed_update(candidates: Candidates, inputs: DesiredStateInput) -> RevisionChoice | None:
-    """Return the choice for a replica that was updated on a neighbour while this device was away.
-
-    Neighbours pass on the plan, but not the assignment, whose revision may be older than the data.
-    """
-    if not candidates:
+def _missed_update(
+    choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
+) -> RevisionChoice | None:
+    """Return the choice for a replica that has run a later revision on a neighbour."""
+    place = choice.place
+    if place is None or place.slot in inputs.site.ownership.others:
         return None
-    old = candidates[0].place
-    device = inputs.rollback_policy.limits.device
-    ownership = inputs.site.ownership
-    planned = device.planned.get(old.slot)
-    if planned is None or planned.node == device.name or old.slot not in ownership.ours:
-        return None
-    is_plan_newer = candidates[0].source == "current" or planned.term > old.term
-    last_revision = min(planned.version, ownership.versions.get(old.slot, 0))
-    if not is_plan_newer or last_revision <= old.version:
-        return None
+    slot = place.slot
+    rules = inputs.rollback_policy.limits
+    present = min(place.version, inputs.places.get(slot, place).version)
+    oldest = revision_choice.data_revision(slot, rules)
+    last = inputs.site.ownership.recorded.get(slot, 0) if slot in rules.device.planned else 0
+    last = last or inferred_revisions.missed_revision(
+        candidates[0].place, rules.device, is_assigned=candidates[0].source != "current"
+    )
     is_running = any(
-        each.slot == old.slot and each.version <= old.version and each.is_alive
+        each.slot == slot and each.version <= present and each.is_alive
         for each in inputs.observed.containers
     )
-    if is_running or not inputs.observed.is_complete:
+    if max(last, oldest) <= present or is_running or not inputs.observed.is_complete:
         return None
-    choice = choose_takeover(old.slot, ownership.ours[old.slot], inputs.rollback_policy)
-    return choice if choice.place and choice.place.version > old.version else None
+    if place.version >= max(last, oldest):
+        return choice
+    takeover = choose_takeover(slot, place.term, inputs.rollback_policy)
+    if takeover.place is None:
+        return takeover if oldest > place.version else None
+    if takeover.place.version <= present:
+        return None
+    return RevisionChoice(place=structs.replace(place, version=takeover.place.version))
 
 
 def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionChoice:
@@ -276,7 +282,8 @@ def _startable_fallback(place: ReplicaPlace, inputs: DesiredStateInput) -> Repli
     if is_startable(place):
         return None
     target = revision_choice.rollback_target(place, rules, inputs.rollback_policy.bake.state)
-    return target if target and is_startable(target) else None
+    oldest = revision_choice.data_revision(place.slot, rules)
+    return target if target and target.version >= oldest and is_startable(target) else None
 
 
 def _is_yet_to_start(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
@@ -287,7 +294,10 @@ def _is_yet_to_start(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     workload = inputs.rollback_policy.limits.workload(place)
     observed = inputs.observed
     has_run = any(each.slot == place.slot and each.started_at for each in observed.containers)
-    was_assigned = inputs.site.ownership.versions.get(place.slot) == place.version
+    last = revision_choice.recorded_revision(place.slot, inputs.rollback_policy.limits)
+    was_assigned = (last or inputs.site.ownership.versions.get(place.slot)) == place.version
+    if place.slot in inputs.site.data.stored and (current := inputs.places.get(place.slot)):
+        was_assigned |= current.version == place.version  # the record is this device's own by now
     may_have_written = was_assigned and bool(workload and (workload.volumes or workload.run))
     has_passed = inputs.rollback_policy.bake.has_passed(place.slot, place.version)
     return observed.is_complete and not (has_run or may_have_written or has_passed)

@@ -9,15 +9,21 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec import Struct, field
-from msgspec.structs import replace
 
+from edge import site_features
 from edge.documents import Deployment, Plan, SiteMember, SiteNetwork
 from edge.model import Workload
-from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, parts_of, workload_of
+from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, workload_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
-from edge.placement.replica_revisions import is_outgoing, is_superseded, replica_spec
+from edge.placement.replica_revisions import (
+    ReplicaSettings,
+    is_superseded,
+    replica_settings,
+    replica_spec,
+)
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
+from node.rollout import inferred_revisions
 from node.rollout.revision_rules import DeploymentsByRevision
 
 
@@ -95,31 +101,28 @@ def movable_replicas(
     slots: Iterable[str],
     revisions: DeploymentsByRevision | None = None,
     running: Mapping[str, int] | None = None,
+    recorded: Mapping[str, int] | None = None,
 ) -> dict[Slot, MovableReplica]:
     """Return the replicas that can fail over, out of the given replica IDs.
 
-    ``running`` has each replica's revision. A replica needs its lease while that one is ``strict``.
+    ``running`` has each replica's presumed revision, for those that are not ``recorded``.
     """
-    valid = (Slot(slot) for slot in sorted(set(slots)) if SLOT.fullmatch(slot))
-    replicas = (_movable_replica(ledger, slot, revisions or {}, running or {}) for slot in valid)
-    return {each.slot: each for each in replicas if each}
+    result = {}
+    for slot in (Slot(each) for each in sorted(set(slots)) if SLOT.fullmatch(each)):
+        if newest := ledger.deployments.get(deployment_of(slot)):
+            settings = replica_settings(slot, recorded or {}, revisions or {}, newest)
+            settings = settings or inferred_revisions.replica_settings(
+                ledger, slot, revisions or {}, running or {}
+            )
+            if replica := _movable_replica(slot, settings, newest):
+                result[slot] = replica
+    return result
 
 
 def _movable_replica(
-    ledger: Ledger, slot: Slot, revisions: DeploymentsByRevision, running: Mapping[str, int]
+    slot: Slot, settings: ReplicaSettings, newest: Deployment
 ) -> MovableReplica | None:
-    newest = ledger.deployments.get(deployment_of(slot))
-    if newest is None:
-        return None
-    deployment = _defining_revision(ledger, slot, revisions, running)
-    is_pinned = False
-    if own := replica_spec(slot, running.get(slot, 0), revisions):
-        modes = (own[1].failover, _failover_mode(deployment, slot))
-        is_outgoing_group = own[0].together and is_outgoing(own[0].version, newest)
-        is_pinned = is_outgoing_group and modes == ("strict", None)
-        if is_pinned or _keeps_failover_mode(ledger, slot, *modes):
-            deployment = own[0]
-    deployment = _without_unused_secrets(deployment, slot, revisions, running)
+    deployment = settings.revision
     workload = deployment.workloads_by_name.get(workload_of(slot))
     if workload is None or not _can_fail_over(workload, slot):
         return None
@@ -132,156 +135,10 @@ def _movable_replica(
         if is_superseded(deployment.version, newest)
         else deployment.version,
         workload=workload,
-        co_located=() if is_pinned else ask.beside,
+        co_located=() if settings.is_pinned else ask.beside,
         follows=_followed(deployment, workload),
-        is_pinned=is_pinned,
+        is_pinned=settings.is_pinned,
     )
-
-
-def _without_unused_secrets(
-    new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
-) -> Deployment:
-    """Drop the secrets that a rollout adds to a replica or its group, until they are updated.
-
-    A takeover starts the old revision, so a secret that was never set must not prevent it.
-    """
-    _, separator, suffix = parts_of(slot)
-
-    def as_running(workload: Workload) -> Workload:
-        member = f"{new.name}/{workload.name}{separator}{suffix}"
-        own = replica_spec(member, running.get(member, 0), revisions)
-        if own is None or not is_outgoing(own[0].version, new):
-            return workload
-        used = {name: each for name, each in workload.secrets.items() if name in own[1].secrets}
-        return replace(workload, secrets=used)
-
-    return replace(new, workloads=tuple(map(as_running, new.workloads))) if new.fallback else new
-
-
-def _outgoing_revision(
-    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
-) -> Deployment | None:
-    """Return the old revision that a replica or its group runs, or else the rollback target."""
-    newest = ledger.deployments[deployment_of(slot)]
-    stored = [each for each in revisions.values() if each.name == newest.name]
-    members = [slot]
-    if any(e.together for e in stored) and any(is_superseded(e.version, newest) for e in stored):
-        group = colocation.colocation_group_key(slot)
-        placed = _scheduled_revisions(ledger, newest.name, in_use)
-        members = [each for each in placed if colocation.colocation_group_key(each) == group]
-    for member in sorted(members, key=lambda each: (each != slot, each)):
-        own = replica_spec(member, in_use.get(member, 0), revisions)
-        if own is None or not is_outgoing(own[0].version, newest):
-            continue
-        if member == slot or own[0].together or newest.together:
-            return own[0]
-    return revisions.get((newest.name, newest.fallback))
-
-
-def _defining_revision(
-    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
-) -> Deployment:
-    """Return the newest revision, or the outgoing one while only that describes a replica.
-
-    A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
-    good after a rollback. It must keep its failover and its lease. The same applies if the newest
-    one changes the failover mode.
-    """
-    name = deployment_of(slot)
-    newest = ledger.deployments[name]
-    previous = _outgoing_revision(ledger, slot, revisions, in_use)
-    if previous is None:
-        return newest
-    is_kept = any(slot_kinds.workload_has_replica(each, slot) for each in newest.workloads)
-    is_regrouped = _group_members(previous) != _group_members(newest)
-    is_changed = is_regrouped or _switches_failover(previous, newest)
-    if is_kept and not is_changed:
-        return newest
-    running = _scheduled_revisions(ledger, name, in_use)
-    if is_regrouped and _is_group_yet_to_update(ledger, previous, running, in_use):
-        return previous
-    if is_changed and {*running.values()} == {previous.version}:
-        return newest if _has_left_group(previous, newest, running) else previous
-    if running.get(slot) != previous.version or previous.together or (is_kept and is_regrouped):
-        return newest
-    return previous
-
-
-def _is_group_yet_to_update(
-    ledger: Ledger, previous: Deployment, scheduled: Collection[str], in_use: Mapping[str, int]
-) -> bool:
-    """Return whether a whole group still runs ``previous``, whatever its owner was assigned.
-
-    The hub may assign an update to a device that is already dead. A takeover starts the revision
-    that last ran, and so needs that revision's members.
-    """
-    if any(each.deployment == previous.name for each in ledger.assigned_replicas):
-        return False
-    is_whole = previous.together and {*map(workload_of, scheduled)} == _group_members(previous)
-    return is_whole and all(in_use.get(slot) == previous.version for slot in scheduled)
-
-
-def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
-    """Return whether a workload has different failover modes in two revisions."""
-    old = previous.workloads_by_name
-    return any(e.failover != old[e.name].failover for e in newest.workloads if e.name in old)
-
-
-def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether a group's surviving members have all left those that ``newest`` removes.
-
-    They run at another site or without failover, so the rest of the group must not start them.
-    """
-    started = {each.name for each in previous.workloads if each.replicas or each.every}
-    surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
-    return bool(surviving) and surviving.isdisjoint(map(workload_of, scheduled))
-
-
-def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
-    """Return whether a replica that still runs in mode ``before`` must ignore the mode ``after``.
-
-    It keeps its lease, and does not wait for one that voters refuse because the plan omits it.
-    """
-    if (before, after) == ("none", "strict"):
-        return all(each.slot != slot for each in ledger.plan_slots)
-    return before == "strict" and after in {"available", "none"}
-
-
-def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the revisions that neighbours announced, unless an update has ended the failover.
-
-    Such an update is never announced: the owner still runs the replica, but no longer claims to.
-    """
-
-    def is_outdated(slot: str, version: int) -> bool:
-        newest = ledger.deployments.get(deployment_of(slot))
-        if newest is None or version >= newest.version or _failover_mode(newest, slot) != "none":
-            return False
-        return all(e.version >= newest.version for e in ledger.plan_slots if e.slot == slot)
-
-    return {str(slot): each for slot, each in announced.items() if not is_outdated(slot, each)}
-
-
-def _failover_mode(revision: Deployment, slot: str) -> str | None:
-    modes = (e.failover for e in revision.workloads if slot_kinds.workload_has_replica(e, slot))
-    return next(modes, None)
-
-
-def _group_members(deployment: Deployment) -> set[str]:
-    return {each.name for each in deployment.workloads if deployment.together}
-
-
-def _scheduled_revisions(
-    ledger: Ledger, deployment: str, in_use: Mapping[str, int]
-) -> dict[str, int]:
-    """Return the revision of each replica that the hub has placed at the site or on this device."""
-    versions = {each.slot: each.version for each in ledger.plan_slots}
-    for place in ledger.assigned_replicas:
-        # A paused rollout still assigns a revision that the device has rolled back.
-        is_reverted = versions.get(place.slot) == in_use.get(place.slot, 0) < place.version
-        if not is_reverted:
-            versions[place.slot] = place.version
-    return {slot: each for slot, each in versions.items() if deployment_of(slot) == deployment}
 
 
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
@@ -339,6 +196,8 @@ class SiteConfig(Struct, kw_only=True):
     """Returns the revisions of this device's replicas, which override the announced ones."""
     announced: Callable[[], Mapping[str, int]] = dict
     """Returns the revisions that other owners announce, which override the failover plan."""
+    recorded: Callable[[], Mapping[str, int]] = dict
+    """Returns the recorded revisions of other devices' replicas, which override all inference."""
     roster: SiteMemberList = field(default_factory=SiteMemberList)
     """The members of the site's mesh."""
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
@@ -359,7 +218,8 @@ class SiteConfig(Struct, kw_only=True):
     def refresh(self) -> None:
         """Recompute the cached site configuration if any verified document has changed."""
         ledger = self.ledger
-        source = (ledger.revision, frozenset(self.revisions()), self.running(), self.announced())
+        in_use = (self.running(), self.announced(), self.recorded())
+        source = (ledger.revision, frozenset(self.revisions()), in_use)
         if source == self._source:
             return
         plan = ledger.plan
@@ -443,6 +303,13 @@ class SiteConfig(Struct, kw_only=True):
         self._load((slot,))
         return self._known[slot]
 
+    def recorded_revisions(self) -> dict[str, int]:
+        """Return the revisions of the planned and local replicas, if the site records them."""
+        if not site_features.has_transitions(self.ledger.plan):
+            return {}
+        planned = {slot: each for slot, each in self.recorded().items() if slot in self.versions}
+        return {**planned, **self.running()}
+
     def _co_located(self, slots: Iterable[str]) -> Iterator[str]:
         """Yield the replicas that must run on the same device as the given ones."""
         for slot in slots:
@@ -459,11 +326,13 @@ class SiteConfig(Struct, kw_only=True):
         announced = self.announced()
         running = self.running()
         revisions = self.revisions()
-        entries = movable_replicas(self.ledger, new, revisions, {**planned, **announced, **running})
+        recorded = self.recorded_revisions()
+        in_use = {**planned, **announced, **running}
+        entries = movable_replicas(self.ledger, new, revisions, in_use, recorded)
         # Announcements are kept only for movable replicas. One that ruled out its own replica, as
         # a revision that is not stored here can, would be forgotten and read again without end.
         ruled_out = {slot for slot in new if slot in announced and slot not in entries}
         others = {slot: each for slot, each in announced.items() if slot not in ruled_out}
         in_use = {**planned, **others, **running}
-        entries |= movable_replicas(self.ledger, ruled_out, revisions, in_use)
+        entries |= movable_replicas(self.ledger, ruled_out, revisions, in_use, recorded)
         self._known.update({slot: entries.get(Slot(slot)) for slot in new})

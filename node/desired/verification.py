@@ -22,6 +22,7 @@ from edge import documents, envelope
 from edge.documents import Deployment, Document, Member, Report, Voucher, kinds, schemas
 from edge.errors import WireError
 from edge.model import ReplicaStatus
+from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
@@ -75,7 +76,7 @@ class DocumentVerifier(Struct, kw_only=True):
             self.count_rejection(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
         known = [each for each in verdicts if isinstance(each, Known)]
-        older = [each for each in accepted if self._is_rollback_target(each.document)]
+        older = [each for each in accepted if self._is_old_revision_needed(each.document)]
         unstored = [each for each in accepted if isinstance(each.document, transient)]
         return VerifiedDocuments(
             accepted=tuple(e for e in accepted if e not in (*older, *unstored)),
@@ -121,9 +122,9 @@ class DocumentVerifier(Struct, kw_only=True):
             if _is_one_of(verdict, transient):
                 scratch = scratch or _scratch_ledger(self.ledger)
                 verdict = judge(data, scratch, now)
-            verdict = self._allow_rollback_target(self._check_kind(verdict), data, now)
+            verdict = self._allow_old_revision(self._check_kind(verdict), data, now)
             verdict = self._check_locally(verdict)
-            if isinstance(verdict, Accepted) and not self._is_rollback_target(verdict.document):
+            if isinstance(verdict, Accepted) and not self._is_old_revision_needed(verdict.document):
                 is_transient = isinstance(verdict.document, transient)
                 (scratch if scratch and is_transient else self.ledger).record(verdict)
             yield verdict
@@ -151,21 +152,24 @@ class DocumentVerifier(Struct, kw_only=True):
             self.rejected_revisions[document.name, document.version] = refused.problem
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
 
-    def _allow_rollback_target(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
-        """Accept a revision that was rejected as outdated, if it is the current rollback target."""
+    def _allow_old_revision(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
+        """Accept a revision that was rejected as outdated, if a rollback or takeover needs it."""
         cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
         if cause != ("deployment", "rolled-back"):
             return verdict
         again = judge(data, _ledger_before_rollbacks(self.ledger), now)
-        is_named = isinstance(again, Accepted) and self._is_rollback_target(again.document)
+        is_named = isinstance(again, Accepted) and self._is_old_revision_needed(again.document)
         return again if is_named else verdict
 
-    def _is_rollback_target(self, document: Document) -> bool:
-        """Return whether a document is the revision that its deployment would roll back to."""
+    def _is_old_revision_needed(self, document: Document) -> bool:
+        """Return whether a document is a rollback target, or a later revision in the plan."""
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
-        return newest is not None and newest.version > document.version == newest.fallback
+        if newest is None or not 0 < newest.fallback <= document.version < newest.version:
+            return False
+        planned = superseded_in_plan(self.ledger.plan_slots, self.ledger.deployments)
+        return document.version == newest.fallback or (document.name, document.version) in planned
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
         """Return whether a device accepts this kind of document from the network.

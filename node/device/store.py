@@ -31,8 +31,7 @@ import msgspec
 from edge import envelope, files, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
-from edge.names import deployment_of
-from edge.placement.replica_revisions import is_superseded
+from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.units import MIB
 from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
@@ -379,13 +378,7 @@ def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> s
         if kind == "deployment":
             revisions.add((name, head.counter[0]))
     revisions |= {(name, each.fallback) for name, each in ledger.deployments.items()}
-    return revisions | superseded_revisions_in_plan(ledger)
-
-
-def superseded_revisions_in_plan(ledger: Ledger) -> set[tuple[str, int]]:
-    """Return the superseded revisions that the site still runs, which a standby needs."""
-    planned = {(deployment_of(each.slot), each.version) for each in ledger.plan_slots}
-    return {(name, e) for name, e in planned if is_superseded(e, ledger.deployments.get(name))}
+    return revisions | superseded_in_plan(ledger.plan_slots, ledger.deployments)
 
 
 def obsolete_secrets(

@@ -16,15 +16,14 @@ from msgspec.structs import replace
 from edge.boot_wait import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
-from edge.names import Slot, deployment_of
-from edge.placement.replica_revisions import is_superseded
+from edge.names import Slot
 from edge.runs import attempts
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
-from node.desired.site_config import SiteConfig, current_announcements
+from node.desired.site_config import SiteConfig
 from node.failover import colocation, restarts, takeover_order
 from node.failover.claims import (
     OWNERSHIP_CLAIM_TOMBSTONE,
@@ -49,6 +48,7 @@ from node.failover.power_cuts import PowerCutGuard
 from node.failover.reporting import podman_faults, site_view, unsteady_link
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
+from node.failover.revision_exchange import RevisionExchange
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
 from node.failover.successors import SuccessorTracker
@@ -64,6 +64,7 @@ from node.lease.manager import OutgoingLeaseMessage
 from node.lease.protocol import JobRunRecord, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
+from node.rollout.inferred_revisions import current_announcements, superseded_announcements
 from node.rollout.limits import ReplicaOwnership
 from node.rollout.revision_rules import missing_rollback_targets
 from node.rollout.update_permits import UpdatePermits
@@ -138,6 +139,7 @@ class FailoverLoop:
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
     failover: FailoverStateMachine = field(init=False)
+    revisions: RevisionExchange = field(init=False)
     permits: UpdatePermitExchange = field(init=False)
     drained: DrainedReplicas = field(init=False)
     downtime: "DowntimeExchange | None" = None
@@ -176,6 +178,7 @@ class FailoverLoop:
             revisions=lambda: self.agent.revisions,
             running=lambda: {slot: each.version for slot, each in self.agent.assigned.items()},
             announced=self._announced_revisions,
+            recorded=lambda: self.revisions.revisions,
         )
         intact = self._load_state()
         saved = intact or SavedFailoverState()
@@ -189,6 +192,8 @@ class FailoverLoop:
         self._saved_longest_lease = saved.longest
         owners = OwnershipTable(owners=dict(saved.owners))
         self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
+        gossip = GossipPublisher(self.mesh)
+        self.revisions = RevisionExchange(self.agent, self.failover, self.store.disk, gossip)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._power_cuts = PowerCutGuard(self.agent, self.mesh, self.store, self.failover)
@@ -293,6 +298,7 @@ class FailoverLoop:
         for slot in (*self.agent.given_up, *self._obsolete_takeovers(view)):
             self.failover.release_replica(Slot(slot))
         self._forget_outdated_announcements()
+        self.revisions.step(view, now)
         inputs = self._constrained_input(view, now)
         self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
         self._successors.step(inputs.movable, self.on_desired_change)
@@ -315,14 +321,12 @@ class FailoverLoop:
         self._emit(outcome.events)
         self._peer_events.track_failed_over_replicas(outcome.events, now)
         self._notify_of_owner_change()
-        decision = self._site_decision()
-        if decision != self.agent.site_decision:
-            self._apply_to_agent(decision)
-            self.request_report()
+        self._apply_site_decision()
         self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
         self.drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
+        self.revisions.step(view, now)
         if not self._guarded.update(self.outcome):
             return now + RETRY_DELAY
         return self._next_step_time(permits_at, now)
@@ -358,7 +362,9 @@ class FailoverLoop:
         old = self.agent.site_decision
         new = self.data.decision if self.data else old.data
         data = replace(old.data, waits=new.waits, stops=new.stops, in_handover=new.in_handover)
-        decision = replace(old, data=data, readiness=self._exchange_readiness(new))
+        ownership = replace(old.ownership, writers=self.revisions.without_rolled_back(new.writers))
+        readiness = self._exchange_readiness(new)
+        decision = replace(old, ownership=ownership, data=data, readiness=readiness)
         if decision != old:
             self._apply_to_agent(decision)
 
@@ -466,12 +472,14 @@ class FailoverLoop:
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             superseded=self._superseded_announcements(),
+            recorded=self.revisions.revisions,
+            writers=self.revisions.without_rolled_back(data.writers),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over.union(self.drained.superseded(self.mesh.view), replaced),
         )
         return FailoverDecision(
             ownership=settled,
-            waits={str(slot): why for slot, why in outcome.waits.items()},
+            waits=self.revisions.waits | {str(slot): why for slot, why in outcome.waits.items()},
             leased=frozenset(outcome.leases),
             lapsed=outcome.lapsed | replaced,
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
@@ -496,6 +504,16 @@ class FailoverLoop:
                     failed=history.failed, unsaved_until=history.unsaved_until, attempts=counts
                 )
         return runs
+
+    def _apply_site_decision(self) -> None:
+        old = self.agent.site_decision
+        new = self._site_decision()
+        if new == old:
+            return
+        self._apply_to_agent(new)
+        # Every device records each update at its site, which is not worth a report from each.
+        if replace(new, ownership=replace(new.ownership, recorded=old.ownership.recorded)) != old:
+            self.request_report()
 
     def _apply_to_agent(self, decision: FailoverDecision) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""
@@ -554,12 +572,7 @@ class FailoverLoop:
         return current_announcements(self.agent.ledger, self.failover.ownership.versions)
 
     def _superseded_announcements(self) -> dict[str, int]:
-        ledger = self.agent.ledger
-        return {
-            slot: version
-            for slot, version in self._announced_revisions().items()
-            if is_superseded(version, ledger.deployments.get(deployment_of(slot)))
-        }
+        return superseded_announcements(self.agent.ledger, self.failover.ownership.versions)
 
     def _forget_outdated_announcements(self) -> None:
         """Keep a later takeover from returning to a superseded revision that was replaced here."""

@@ -62,8 +62,20 @@ def limit_replicas(
         handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
         in_handover=frozenset(slot for slot, each in pairs if each.move in EXCLUSIVE_STEPS),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
+        writers={slot: revision for each in in_use for slot, revision in _writers(each).items()},
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
     )
+
+
+def _writers(decided: DecidedUnit) -> dict[str, int]:
+    """Return the revision that last wrote a unit's data, for each replica that may come to it."""
+    inputs = decided.inputs
+    record = inputs.record
+    if record is None or (record.role in {"primary", "released"} and inputs.local.writer):
+        return {}
+    copy = decided.machine.copy if record.role == "copy" else None
+    writer = (copy or record.history).marks.writer
+    return dict.fromkeys(inputs.data_users, writer) if writer else {}
 
 
 def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> dict[str, str]:

@@ -75,8 +75,10 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """The longest ``start_period`` of their health checks."""
     revision: int = 0
     """The highest revision of the deployment's replicas here, including those of other units."""
+    writer: int = 0
+    """The highest revision of the replicas here that use the data."""
     has_healthy_revision: bool = False
-    """Whether all of those replicas are healthy at that revision."""
+    """Whether all of the deployment's replicas here are healthy at `revision`."""
     has_failed_revision: bool = False
 
 
@@ -107,6 +109,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     failover: Failover = "none"
     owner: str = ""
     """The device that the replicas belong to, or "" if that is unknown."""
+    data_users: tuple[str, ...] = ()
+    """The unit's replicas, except those that only accompany the ones with volumes."""
     owner_term: int = 0
     other_owners: frozenset[str] = frozenset()
     """The owner, and later ones that the hub, a voter or a neighbour names; never this device."""

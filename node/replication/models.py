@@ -86,6 +86,8 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The last revision that was allowed to start."""
     revision: Counter = 0
     """The last revision that could change the data."""
+    writer: Counter = 0
+    """The highest revision of the replicas that use the data. Release 0.4.0 drops this field."""
     is_updating: bool = False
     """Whether that revision has yet to become healthy, and finish its one-time jobs."""
     is_retry: bool = False

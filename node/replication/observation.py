@@ -79,6 +79,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             failover=anchor.workload.failover if anchor else "none",
             owner=owner,
             local=self._local(spec),
+            data_users=tuple(filter(spec.uses_data, unit.slots)),
             owner_term=term,
             other_owners=frozenset(self._owners(spec, announced)) - {"", ledger.me},
             is_part=spec.is_part,
@@ -210,6 +211,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
             has_moved=any(places[e].term > 1 for e in slots if e in places and spec.uses_data(e)),
+            writer=self._writer(spec),
             is_running=any(spec.uses_data(each.slot) for each in running),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
@@ -223,6 +225,18 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         )
         local = self._with_revision(local, spec.unit.deployment)
         return local if self.stored is None else _with_volumes(local, spec.unit, self.stored)
+
+    def _writer(self, spec: UnitSpec) -> int:
+        """Return `LocalReplicas.writer`. A newly added replica may not be in the unit yet."""
+        unit = spec.unit
+        revisions = (
+            each.version
+            for each in self.agent.replicas()
+            if each.deployment == unit.deployment
+            if (each.slot in unit.slots and spec.uses_data(each.slot))
+            or not volumes.named_volumes(each.workload).isdisjoint(unit.volumes)
+        )
+        return max(revisions, default=0)
 
     def _has_predecessor(self, spec: UnitSpec) -> bool:
         """Return whether a replica from before a rename may still write to a unit's volumes."""

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from edge.errors import ConfigError, TemporaryError
 from edge.placement import Load
 from node.failover import takeover_order
-from node.replication import admission, units
+from node.replication import admission, site_units, units
 from node.replication.inputs import UnitInput
 from node.replication.observation import SiteObservation
 from node.replication.orders import SyncOffer
@@ -22,7 +22,7 @@ def match_offer(
     The sender may be at another revision. Raises `TemporaryError`, as documents may be on the way.
     """
     sent = offer.snapshot.unit
-    deployments = site.agent.ledger.deployments
+    deployments = site_units.deployments_in_use(site)
     local = [each for each in specs if each.settings and each.unit.shares_volume(sent)]
     named = [each for each in local if each.unit.id == sent.id]
     spec = units.describe_unit(sent, deployments)

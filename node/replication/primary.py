@@ -19,7 +19,7 @@ from node.replication.copy_lists import CopyListWriter
 from node.replication.divergence import ForkDetector
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
-from node.replication.models import Snapshot, SyncMode
+from node.replication.models import Marks, Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
 from node.replication.orders import (
     CheckOrder,
@@ -166,8 +166,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             return False
         if order.offer.mode == "snapshot":
             # It would otherwise pass the new revision's writes off as the state before them.
-            revision = inputs.record.history.marks.revision if inputs.record else 0
-            return inputs.settings is not None and order.offer.snapshot.marks.revision == revision
+            sent = order.offer.snapshot.marks
+            marks = inputs.record.history.marks if inputs.record else Marks()
+            is_current = sent.revision == marks.revision and not 0 < sent.writer < marks.writer
+            return inputs.settings is not None and is_current
         return self.move is not None and not self.move.is_overdue(inputs.now)
 
     def _check_disk(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision:
@@ -217,6 +219,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             can_sync = not (self.move or record.peer)
             marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
         local = inputs.local
+        if local.writer and (local.writer <= marks.applied or not inputs.settings):
+            marks = replace(marks, writer=local.writer)
         is_healthy = local.is_assigned and local.is_running and local.is_healthy
         self._health = self._health.observe(inputs.now, is_healthy=is_healthy)
         if self._health.has_passed(VERIFY_TIME, inputs.now):

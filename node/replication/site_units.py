@@ -58,55 +58,54 @@ def find_units(
         if change := grouping.next_change():
             result.regroups.append(change)
     _add_move_requests(result, site, deployments, excluded)
-    result.offered.update(_drained_outgoing_replicas(site, replicas))
     return result
 
 
+def deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
+    """Return the deployments, with each workload at the revision that it runs at this site."""
+    return _deployments_in_use(site.agent.ledger.deployments, _replica_specs(site))
+
+
 def _replica_specs(site: SiteObservation) -> ReplicaSpecs:
+    agent = site.agent
     versions = {str(slot): each for slot, each in site.failover.versions.items()}
-    versions |= {slot: each.version for slot, each in site.agent.assigned.items()}
+    recorded = agent.site_decision.ownership.recorded
+    for slot in versions.keys() & recorded.keys():
+        if replica_spec(slot, recorded[slot], agent.revisions):
+            versions[slot] = recorded[slot]
+    versions |= {slot: each.version for slot, each in agent.assigned.items()}
     return {
         slot: spec
         for slot, version in sorted(versions.items(), key=lambda each: each[1])
-        if (spec := replica_spec(slot, version, site.agent.revisions))
+        if (spec := replica_spec(slot, version, agent.revisions))
     }
 
 
 def _deployments_in_use(
     newest: Mapping[str, Deployment], replicas: ReplicaSpecs
 ) -> Mapping[str, Deployment]:
-    """Return the newest revisions, or older ones that still run and have different units."""
-    running: dict[str, Deployment] = {}
-    for revision, workload in replicas.values():
-        update = None
-        if is_outgoing(revision.version, newest.get(revision.name)):
-            update = newest[revision.name].workloads_by_name.get(workload.name)
-        if workload.replicate or (update and update.replicate):
-            running[revision.name] = revision
     result = dict(newest)
-    for name in running.keys() & newest.keys():
-        is_older = running[name].version < newest[name].version
-        if is_older and not units.groups_alike(running[name], newest[name]):
-            result[name] = running[name]
-        else:
-            result[name] = _with_running_settings(newest[name], replicas)
+    running = [each for each in replicas.values() if each[0].name in newest]
+    for name in {each.name for each, _ in running if each.version < newest[each.name].version}:
+        result[name] = _as_running(newest[name], [e for e in running if e[0].name == name])
     return result
 
 
-def _with_running_settings(newest: Deployment, replicas: ReplicaSpecs) -> Deployment:
-    """Return ``newest`` with the replication settings of the workloads that await their update."""
-    settings = {
-        workload.name: workload.replicate
-        for revision, workload in replicas.values()
-        if revision.name == newest.name and is_outgoing(revision.version, newest)
-    }
-    workloads = tuple(
-        replace(each, replicate=old)
-        if each.replicate and (old := settings.get(each.name))
-        else each
-        for each in newest.workloads
-    )
-    return newest if workloads == newest.workloads else replace(newest, workloads=workloads)
+def _as_running(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
+    """Combine the revisions of a deployment's replicas, which are sorted oldest first."""
+    replicated = [each for each in running if each[1].replicate]
+    with_data = [each for each in running if volumes.named_volumes(each[1])]
+    latest, _ = (replicated or with_data or running)[-1]
+    if not newest.fallback:  # it is due at once, and may ask for a move
+        return latest if replicated and not units.groups_alike(latest, newest) else newest
+    if latest.together:
+        return latest
+    workloads = dict(latest.workloads_by_name)
+    for _, workload in with_data:
+        mounted = volumes.all_named_volumes(workloads.values())
+        if workload.name in workloads or volumes.named_volumes(workload).isdisjoint(mounted):
+            workloads[workload.name] = workload
+    return replace(latest, workloads=tuple(workloads.values()))
 
 
 def _removed_without_data(
@@ -191,24 +190,6 @@ def _idle_units(
         is_renamed = any(e.id != spec.unit.id and units.is_first_replica(e) for e in stored)
         if stored and (spec.settings or is_renamed):
             yield spec
-
-
-def _drained_outgoing_replicas(site: SiteObservation, replicas: ReplicaSpecs) -> Iterator[Slot]:
-    """Yield the drained replicas without data that a later wave removes, with their groups."""
-    ledger = site.agent.ledger
-    node = ledger.nodes.get(ledger.me)
-    if node is None or node.scheduling != "drained" or site.stored is None:
-        return
-    oldest = {revision.name: revision for revision, _ in reversed([*replicas.values()])}
-    updated = {e.name for e, _ in replicas.values() if e.version != oldest[e.name].version}
-    anonymous = site.anonymous_volume_users()
-    for spec in units.local_units(oldest, site.agent.assigned):
-        name = spec.unit.deployment
-        newest = ledger.deployments.get(name)
-        is_waiting = name not in updated and is_outgoing(oldest[name].version, newest)
-        is_removed = not all(replica_spec(slot, 0, {}, newest) for slot in spec.unit.slots)
-        if is_waiting and is_removed and not units.has_data(spec, anonymous):
-            yield from map(Slot, spec.unit.slots)
 
 
 def _add_move_requests(

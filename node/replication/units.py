@@ -27,7 +27,7 @@ from node.replication.models import Unit
 
 
 class UnitSpec(Struct, frozen=True, kw_only=True):
-    """A unit, with what the newest revision says about it."""
+    """A unit, with what its revision says about it."""
 
     unit: Unit
     workloads: Mapping[str, Workload] = {}

@@ -34,6 +34,10 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The revision that each replica last ran on its previous owner, if known."""
     superseded: Mapping[str, int] = field(default_factory=dict)
     """The superseded revisions that the owners themselves announced; never from the hub."""
+    recorded: Mapping[str, int] = field(default_factory=dict)
+    """The revisions that other devices have recorded as owners; never from the hub."""
+    writers: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision that last wrote the data which awaits the replica here."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data was handed to a neighbour, or that a drain has moved."""
 

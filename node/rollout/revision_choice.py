@@ -2,7 +2,8 @@
 
 The hub, an offline bundle, a takeover and a rollback differ only in their candidates. Every
 candidate must be stored, eligible on this device, not failed, and in an open wave. This is the
-device's check of the hub, and a security boundary.
+device's check of the hub, and a security boundary. A neighbour's record of the revision that it
+ran takes the place of the open wave (`node.failover.revision_records`).
 """
 
 from collections.abc import Collection, Iterable
@@ -13,9 +14,10 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
-from edge.placement import colocation, slot_kinds
+from edge.placement import colocation
+from edge.placement.replica_revisions import replica_spec
 from edge.trust import Refused
-from node.rollout import limits, revision_rules
+from node.rollout import inferred_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import PlacementRules
 from node.rollout.revision_rules import Obstacle
@@ -119,23 +121,69 @@ def assigned_candidate(
     return Candidate(place, "assignment", is_admitted=is_admitted)
 
 
+def assigned_candidates(
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
+) -> Candidates:
+    """Like `assigned_candidate`, but a replica that comes from a neighbour keeps its revision."""
+    candidate = assigned_candidate(place, current, rules)
+    newest = rules.deployments.get(place.deployment)
+    if newest is None or not newest.fallback:
+        return (candidate,)
+    if current is not None:
+        is_outdated = place.term < current.term and place.version < current.version
+        if is_outdated and not rules.device.rollout_gates.has_revision_failed(newest):
+            return (current_candidate(current),)  # the hub has yet to learn of the takeover
+    elif place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
+        return (replace(candidate, is_admitted=True),)
+    elif place.term > 1 and place.slot in rules.device.planned:
+        # The hub may know of an update whose record has not come here.
+        return candidate, Candidate(replace(place, version=newest.fallback), "fallback")
+    return (candidate,)
+
+
+def recorded_revision(slot: str, rules: PlacementRules) -> int:
+    """Return the revision that a replica continues with if it comes here, or 0 if unknown."""
+    return max(rules.device.ownership.recorded.get(slot, 0), data_revision(slot, rules))
+
+
+def data_revision(slot: str, rules: PlacementRules) -> int:
+    """Return the oldest revision that may open a replica's data here; 0 for any."""
+    writer = rules.device.ownership.writers.get(slot, 0)
+    newest = rules.deployments.get(deployment_of(slot))
+    if newest is None or writer > newest.version:
+        return writer
+    recorded = rules.device.ownership.recorded.get(slot, 0)
+    is_rolled_back = rules.device.rollout_gates.has_revision_failed(newest) and recorded < writer
+    return min(writer, newest.fallback) if is_rolled_back else writer
+
+
 def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidates:
     """Return the candidates for a replica that this device takes over from a neighbour."""
     name = deployment_of(slot)
-    device = rules.device
     newest = rules.deployments.get(name)
     version = newest.version if newest else 0
     place = ReplicaPlace(
         slot=slot, deployment=name, workload=workload_of(slot), version=version, term=term
     )
+    oldest = data_revision(slot, rules)
+    allowed = tuple(e for e in _continuations(place, rules) if e.place.version >= oldest)
+    return allowed or (Candidate(replace(place, version=oldest), "takeover", is_admitted=True),)
+
+
+def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
+    """Return a takeover's candidates, whatever its data; ``place`` has the newest revision."""
+    device = rules.device
+    newest = rules.deployments.get(place.deployment)
     if newest is None or newest.rollout is None or not newest.fallback:
         return (Candidate(place, "takeover"),)
-    announced = replace(place, version=device.ownership.superseded.get(slot, 0))
-    if _may_continue(announced, rules):
+    recorded = replace(place, version=recorded_revision(place.slot, rules))
+    if _may_continue(recorded, rules):
+        return (Candidate(recorded, "takeover", is_admitted=True),)
+    announced = replace(place, version=device.ownership.superseded.get(place.slot, 0))
+    if _may_continue(announced, rules) and rules.allows(announced):
         return (Candidate(announced, "takeover", is_admitted=True),)
     fallback = replace(place, version=newest.fallback)
-    planned = device.planned.get(slot)  # the only source for a replica without failover
-    if device.ownership.versions.get(slot, planned.version if planned else 0) == newest.fallback:
+    if inferred_revisions.last_revision(place.slot, device) == newest.fallback:
         return (Candidate(fallback, "takeover"),)  # even if not stored: the newest may have failed
     has_fallback = rules.deployment_for_replica(fallback) is not None
     is_admitted = not has_fallback or device.rollout_gates.has_begun_here(newest)
@@ -143,43 +191,46 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
 
 
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a takeover may keep a superseded revision.
+    """Return whether a replica may keep the revision that it had on a neighbour.
 
-    A blue-green one may never have been promoted.
+    Unless its data needs it, it keeps no halted revision, and no superseded blue-green one, which
+    may never have been promoted.
     """
     signed = rules.deployment_for_replica(place)
-    if signed is None or (signed.rollout and signed.rollout.strategy == "blue-green"):
+    newest = rules.deployments[place.deployment]
+    if signed is None:
         return False
-    return rules.allows(place)
+    if place.version in {newest.fallback, data_revision(place.slot, rules)}:
+        return True
+    if place.version == newest.version:
+        gates = rules.device.rollout_gates
+        return not (gates.is_aborted(newest) or gates.is_halted_offline(newest))
+    return not (signed.rollout and signed.rollout.strategy == "blue-green")
 
 
 def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str, str]:
-    """Return the replicas for which a rollout leaves this device no revision, with the reason.
+    """Return the replicas for which this device has no revision to run, with the reason.
 
-    They would run the rollback target, which does not allow them here. If it allows one elsewhere,
-    the rest of its co-location group is refused too, so that another device takes all of it.
+    If that revision allows one elsewhere, the rest of its co-location group is refused too, so that
+    another device takes all of it.
     """
     refused = {}
     groups = {}
     for slot in slots:
         candidates = takeover_candidates(slot, 0, rules)
+        obstacles = [find_obstacle(each, None, rules) for each in candidates]
+        problems = [each.problem for each in obstacles if each and each.code != "failed"]
         place = candidates[-1].place
         newest = rules.deployments.get(place.deployment)
-        if newest is None or place.version != newest.fallback:
+        if newest is None or len(problems) < len(candidates):
             continue
-        cause = "the replica has not been updated"
-        if len(candidates) > 1:
-            obstacle = find_obstacle(candidates[0], None, rules)
-            if obstacle is None or obstacle.code != "closed":
-                continue
-            cause = obstacle.problem
-        elif rules.deployment_for_replica(place) is None:
+        signed = rules.deployment_for_replica(place)
+        if signed is None and place.version == newest.fallback:
             continue  # see `revision_rules.missing_rollback_targets`
-        if problem := limits.placement_problem(place, rules):
-            refused[slot] = f"{cause}; in revision {place.version}, {problem}"
-            workload = rules.workload(place)
-            if newest.together and workload and slot_kinds.workload_has_replica(workload, slot):
-                groups[_group_of(slot)] = refused[slot]
+        problems[-1] = f"in revision {place.version}, {problems[-1]}"
+        refused[slot] = "; ".join(problems)
+        if newest.together and (signed is None or replica_spec(slot, 0, {}, signed)):
+            groups[_group_of(slot)] = refused[slot]
     return {slot: groups[_group_of(slot)] for slot in slots if _group_of(slot) in groups} | refused
 
 

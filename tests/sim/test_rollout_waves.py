@@ -114,11 +114,7 @@ def test_an_offline_device_gets_the_revision_when_it_returns() -> None:
     shop.until(lambda: shop.count(2) == 6)
 
 
-def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> None:
-    """The new device's wave is not open, so it runs the previous revision.
-
-    The canary then has no replica, so the rollout pauses until the canary is back to test one.
-    """
+def test_a_failed_over_canary_keeps_its_revision() -> None:
     movable = builders.workload(replicas=2, failover="available")
     shop = Shop(workload=movable)
     holder = next(name for name, versions in shop.versions().items() if versions)
@@ -127,14 +123,8 @@ def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> No
     shop.deploy(2, fallback=1, limits=limits)
     shop.until(lambda: shop.count(2) == 1)
     shop.world.nodes[holder].cut_power()
-    shop.until(lambda: shop.count(1) == 2)
-    shop.until(lambda: shop.phase() == "paused")
-    assert shop.count(2) == 0
-    shop.world.nodes[holder].boot()
-    shop.until(lambda: any(each.proved for each in shop.units()))
-    assert [each.node for each in shop.units() if each.proved] == [holder]
-    shop.until(lambda: shop.phase() == "done")
-    assert (shop.count(1), shop.count(2)) == (0, 2)
+    shop.until(lambda: any(each.proved and each.node != holder for each in shop.units()))
+    assert (shop.count(1), shop.count(2)) == (1, 1)
 
 
 @pytest.mark.long

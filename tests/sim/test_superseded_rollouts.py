@@ -144,9 +144,18 @@ def test_drain_moves_a_replica_that_a_later_wave_renames(world, revision, failov
     run_until(world, lambda: revisions(world) == all_at(revision + 1, new))
 
 
-def test_drain_warns_if_it_stops_a_replica_that_a_later_wave_renames(world) -> None:
-    supersede(world, [{name: STRICT | DATA} for name in ("ctl", "ctl", "oven")])
+@pytest.mark.parametrize(
+    "workload",
+    [STRICT | DATA, PER_SITE | {"volumes": DATA["volumes"], "failover": "none"}],
+    ids=["replicated", "pinned"],
+)
+def test_drain_moves_the_data_of_a_replica_that_a_later_wave_renames(world, workload) -> None:
+    supersede(world, [{name: workload} for name in ("ctl", "ctl", "oven")])
     (old,) = containers(world)
-    start = len(world.trace.lines)
-    run(world, f"node drain {old.node} --wait --timeout 60s")
-    assert any(f"warning: {old.slot}" in each.text for each in world.trace.lines[start:])
+    rows = set(world.nodes[old.node].storage.volumes["shop", "data"].files.rows)
+    assert run(world, f"node drain {old.node} --wait --timeout 60s") == ExitCode.OK
+    assert revisions(world) == [("ctl", 2)]
+    assert not containers(world, [old.node])
+    finish(world, ["oven"])
+    (new,) = containers(world)
+    assert rows <= set(world.nodes[new.node].storage.volumes["shop", "data"].files.rows)

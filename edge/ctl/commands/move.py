@@ -19,7 +19,7 @@ from edge.ctl.options import (
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found, not_found
 from edge.ctl.remote import call_client, targets
-from edge.ctl.rollout import move_checks
+from edge.ctl.rollout import move_checks, running_revisions
 from edge.ctl.rollout.move_checks import PlacementSnapshot
 from edge.ctl.waiting import moves, receipts, watch
 from edge.ctl.waiting.deploy import Reassignment, deploy_steps
@@ -60,7 +60,9 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         deployment = fleet.snapshot.require_deployment(matches[0].deployment)
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
         rows = planner.load_state(fleet.snapshot, deployment.name, deployment.workloads)
-        snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger)
+        own = (row for row in rows.replicas if row.deployment == deployment.name)
+        revisions = running_revisions.fetch_by_replica(fleet, own)
+        snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger, revisions)
         if target not in snapshot.nodes:
             raise node_not_found(target)
         unit = _select_replicas(snapshot, matches, name)
@@ -147,7 +149,7 @@ def _check_updated(fleet: PlacementSnapshot, rows: FleetStatus, unit: Sequence[S
     """Raise if an old revision may still write to a volume that the newest one does not mount."""
     source = fleet.device_of(unit[0])
     name = deployment_of(unit[0])
-    mounted = volumes.all_named_volumes(fleet.ledger.deployments[name].workloads)
+    mounted = volumes.all_named_volumes(fleet.deployment(unit[0]).workloads)
     if all(each.volume in mounted for each in source.volumes or () if each.deployment == name):
         return
     for row in rows.replicas:

@@ -24,7 +24,7 @@ from edge.ctl.options import (
 )
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import drain_status, move_checks
+from edge.ctl.rollout import drain_status, move_checks, running_revisions
 from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
 from edge.ctl.waiting import moves, receipts, watch
 from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
@@ -169,7 +169,8 @@ def drain(
         node_rows = fleet.snapshot.nodes()
         # A replica whose replacement is starting has two rows, of which the last counts.
         drained_last = sorted(rows, key=lambda row: row.node in names)
-        snapshot = move_checks.take_snapshot(node_rows, drained_last, ledger)
+        revisions = running_revisions.fetch_by_replica(fleet, (e for e in rows if e.node in names))
+        snapshot = move_checks.take_snapshot(node_rows, drained_last, ledger, revisions)
         modes = {e: "" if leave_data else move_checks.drain_mode(snapshot, e) for e in names}
         plan = move_checks.plan_drain(snapshot, modes, leave_data=leave_data)
         if plan.staying and any(row.former_slots is None for row in node_rows):

@@ -50,13 +50,9 @@ def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> Pr
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
     """
-    newest = fleet.snapshot.deployments()[deployment_of(slot)]
-    progress = current_revision.fetch_current(fleet, newest)
+    progress = _fetch_progress(fleet, slot)
     current = progress.effective
-    if progress.is_rolled_back:
-        basis = f"the new revision is based on revision {current.version}"
-        fleet.ui.print_message(f"revision {newest.version} was rolled back, so {basis}")
-    elif not progress.is_done:
+    if not (progress.is_rolled_back or progress.is_done):
         _require_no_rollout(fleet, progress, problem)
     revision = fleet.store.next_document_version(current.stream)
 
@@ -80,9 +76,10 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
 
     ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
     """
-    current = fleet.snapshot.deployments()[deployment_of(unit[0])]
+    progress = _fetch_progress(fleet, unit[0])
+    current = progress.effective
     problem = f"cannot move {unit[0]} to {node}"
-    _require_no_rollout(fleet, current_revision.fetch_current(fleet, current), problem)
+    _require_no_rollout(fleet, progress, problem)
     terms = {row.slot: row.term for row in fleet.snapshot.replicas() if row.wanted}
 
     def add_requests(workload: Workload) -> Workload:
@@ -100,6 +97,15 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
     return draft
 
 
+def _fetch_progress(fleet: Fleet, slot: str) -> CurrentRevision:
+    newest = fleet.snapshot.deployments()[deployment_of(slot)]
+    progress = current_revision.fetch_current(fleet, newest)
+    if progress.is_rolled_back:
+        basis = f"the new revision is based on revision {progress.effective.version}"
+        fleet.ui.print_message(f"revision {newest.version} was rolled back, so {basis}")
+    return progress
+
+
 def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, problem: str) -> None:
     name = progress.newest.name
     revision = progress.newest.version
@@ -107,13 +113,12 @@ def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, problem: str) -
     revisions = {row.wanted for row in rows}
     if progress.newest.fallback and not progress.is_done:
         revisions |= {row.revision for row in rows}  # a device may have rolled back by itself
-    if not any(0 < each < revision for each in revisions):
+    if revisions <= {0, progress.effective.version}:
         return
     state = "is still rolling out"
     advice = f"let it finish (see `edgectl rollout status {name}`)"
     if progress.is_rolled_back:
-        state = "was rolled back"
-        advice = f"run `edgectl rollout undo {name}`"
+        state = "is still being rolled back"
     elif not progress.is_done:
         advice += f" or run `edgectl rollout abort {name}`"
     why = f"revision {revision} {state}; {advice}, then repeat this command"

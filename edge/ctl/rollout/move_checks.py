@@ -4,6 +4,7 @@ The source device makes the decision. These checks let `edgectl` explain a refus
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -27,10 +28,12 @@ class PlacementSnapshot(Struct, frozen=True, kw_only=True):
     nodes: Mapping[str, NodeView]
     current: Mapping[Slot, Held]
     ledger: Ledger
+    revisions: Mapping[str, Deployment] = {}
+    """Replica ID → the revision that it runs, unless that is the newest one."""
 
     def deployment(self, slot: str) -> Deployment:
-        """Return the newest revision of a replica's deployment."""
-        return self.ledger.deployments[deployment_of(slot)]
+        """Return the revision that a replica runs."""
+        return self.revisions.get(slot) or self.ledger.deployments[deployment_of(slot)]
 
     def device_of(self, slot: Slot) -> NodeView:
         """Return the device that a replica is assigned to."""
@@ -55,12 +58,20 @@ class DrainPlan(Struct, frozen=True, kw_only=True):
 
 
 def take_snapshot(
-    nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+    nodes: Iterable[NodeRow],
+    replicas: Sequence[ReplicaRow],
+    ledger: Ledger,
+    revisions: Mapping[str, Deployment] = MappingProxyType({}),
 ) -> PlacementSnapshot:
     """Combine the hub's status lists with the documents that this machine verified."""
     views = device_rows.scheduler_views(nodes, ledger)
     current = device_rows.current_replica_assignments(replicas, ledger.deployments.values())
-    return PlacementSnapshot(nodes={v.name: v for v in views}, current=current, ledger=ledger)
+    for row in replicas:
+        if row.slot in revisions:
+            current |= device_rows.current_replica_assignments([row], [revisions[row.slot]])
+    return PlacementSnapshot(
+        nodes={v.name: v for v in views}, current=current, ledger=ledger, revisions=revisions
+    )
 
 
 def outdated_devices(fleet: PlacementSnapshot, site: str) -> tuple[str, ...]:
@@ -83,8 +94,8 @@ def plan_drain(
     """Predict a drain; ``modes`` has the `drain_mode` of each drained device."""
     views = drain_status.simulate_drain(fleet.nodes.values(), modes, leave_data=leave_data)
     fleet = replace(fleet, nodes={view.name: view for view in views})
-    deployments = fleet.ledger.deployments
     drained = frozenset(modes)
+    deployments = _deployments_on(fleet, drained)
     after = drain_status.placement_after_drain(views, fleet.current, deployments, drained)
     tied = [slot for slot, node in after.places.items() if node in drained]
     staying = {}
@@ -105,6 +116,17 @@ def plan_drain(
     return DrainPlan(
         moving=moving, staying=staying, unconfirmed=frozenset(unconfirmed), unplaced=after.unplaced
     )
+
+
+def _deployments_on(fleet: PlacementSnapshot, nodes: frozenset[str]) -> dict[str, Deployment]:
+    """Return the deployments of these devices, with each workload at the revision that it runs."""
+    deployments: dict[str, Deployment] = {}
+    for slot, held in fleet.current.items():
+        if held.node in nodes:
+            revision = deployments.get(deployment_of(slot)) or fleet.deployment(slot)
+            workloads = {**revision.workloads_by_name, held.workload.name: held.workload}
+            deployments[revision.name] = replace(revision, workloads=tuple(workloads.values()))
+    return deployments
 
 
 def replicas_moving_with(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:

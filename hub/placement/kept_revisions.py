@@ -1,0 +1,57 @@
+"""Keeps a replica at its revision while it moves within its site in the middle of a rollout.
+
+The hub reads the owner's record (`node.failover.revision_records`) from that device's report. The
+target has it from the mesh, and so accepts the revision even if its own wave is closed.
+"""
+
+from edge import site_features
+from edge.documents import Plan
+from edge.model import ReplicaPlace
+from edge.names import NodeName, Slot
+from edge.placement import colocation, data_moves, volumes
+from hub.fleet import devices
+from hub.fleet.devices import DeviceStatus
+from hub.placement.moves import WorkloadSpec
+
+
+def kept_revision(slot: str, source: DeviceStatus, target: DeviceStatus, plan: Plan | None) -> int:
+    """Return the revision with which a replica arrives; 0 if the target has no record of it."""
+    if plan is None or source.site != target.site or not site_features.has_transitions(plan):
+        return 0
+    planned = next((each.version for each in plan.slots if each.slot == slot), 0)
+    reported = source.replicas if planned else ()
+    return max((each.version for each in reported if each.slot == slot), default=planned)
+
+
+def handover_target(
+    slot: str, term: int, holder: DeviceStatus, plan: Plan | None
+) -> NodeName | None:
+    """Return the neighbour to which a replica's owner in ``term`` has handed its data, if any."""
+    if plan is None or plan.site != holder.site or not site_features.has_transitions(plan):
+        return None
+    current = (each for each in holder.data or () if each.term >= term)
+    target = data_moves.handover_target(current, slot)
+    return target if any(each.name == target for each in plan.members) else None
+
+
+def device_with_data(
+    spec: WorkloadSpec | None, place: ReplicaPlace, holder: DeviceStatus, plan: Plan | None
+) -> NodeName | None:
+    """Return where a drained replica belongs that only the old revision ``spec`` has.
+
+    The scheduler does not know such a replica. It stays until its device has handed its data over.
+    None means that it has no data to follow.
+    """
+    if spec is None or holder.is_revoked or not site_features.has_transitions(plan):
+        return None
+    if target := handover_target(place.slot, place.term, holder, plan):
+        return target
+    group = colocation.colocated_workloads(*spec)
+    if "@" in place.slot or not data_moves.drain_moves_data(
+        holder.scheduling, holder.labels, group
+    ):
+        return None
+    view = devices.to_scheduler_node(holder, frozenset())
+    members = colocation.colocated_replicas(colocation.ask(*spec), Slot(place.slot))
+    has_data = any(volumes.data_on_node(view, slot, each.workload) for slot, each in members)
+    return holder.name if has_data else None

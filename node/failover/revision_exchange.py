@@ -1,0 +1,136 @@
+"""Connects `node.failover.revision_records` to the disk and the mesh."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge import site_features
+from edge.documents import PlanSlot
+from edge.errors import StoreError
+from edge.model import ReplicaPlace
+from edge.names import Slot, deployment_of
+from edge.rate_limit import TokenBucket
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.device.state_files import StateFile, StateFolder
+from node.failover import revision_records
+from node.failover.claims import read_claim
+from node.failover.models import replica_hash
+from node.failover.power_cuts import WRITE_RATE_LIMIT
+from node.failover.revision_records import RecordsByHash, RevisionRecord
+from node.failover.state_machine import FailoverStateMachine
+from node.failover.update_permits import GossipPublisher
+
+RECORDS_FILE = StateFile(
+    "replica-revisions.json", dict[str, RevisionRecord], on_damage="ignore", order="deterministic"
+)
+MISSED_UPDATE_WAIT = 30.0
+"""Seconds after its start for which a daemon awaits a revision that a later owner has run."""
+
+
+class RevisionExchange(Struct):
+    """Keeps this device's revision records up to date."""
+
+    agent: Agent
+    failover: FailoverStateMachine
+    disk: StateFolder
+    gossip: GossipPublisher
+    records: dict[str, RevisionRecord] = {}
+    revisions: dict[str, int] = {}
+    """The value of `ReplicaOwnership.recorded`."""
+    waits: dict[str, str] = {}
+    """Replica ID → why a local replica must not start at the revision that it has."""
+    _saved: dict[str, RevisionRecord] = {}
+    _writes: TokenBucket = field(default_factory=lambda: TokenBucket(WRITE_RATE_LIMIT))
+    _source: object = None
+
+    def __post_init__(self) -> None:
+        self.records = self._saved = self.disk.load(RECORDS_FILE) or {}
+
+    def step(self, view: MeshView, now: float) -> None:
+        """Update, save and announce the records."""
+        agent = self.agent
+        owners = self.failover.ownership.owner_device_ids()
+        is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
+        source = (agent.ledger.revision, agent.assigned, owners, view.gossip, is_starting)
+        if source != self._source or self.waits:
+            self._source = source
+            self._update(view, is_starting=is_starting)
+        if self.records != self._saved and self._writes.take(now):
+            with suppress(StoreError):  # a full disk must not stop failover; a later step retries
+                self.disk.save(RECORDS_FILE, self.records or None)
+                self._saved = self.records
+
+    def without_rolled_back(self, writers: Mapping[str, int]) -> dict[str, int]:
+        """Return the last writers of data, except those that the owner has since rolled back."""
+        failed = {slot: each.failed for slot, each in self.records.items()}
+        return {slot: each for slot, each in writers.items() if each > failed.get(slot, 0)}
+
+    def _update(self, view: MeshView, *, is_starting: bool) -> None:
+        agent = self.agent
+        planned = agent.device_status().planned if len(agent.ledger.plan_members) > 1 else {}
+        heard = {device: revision_records.decode_gossip(e) for device, e in view.gossip.items()}
+        is_relied_on = site_features.has_transitions(agent.ledger.plan)
+        records = {slot: e for slot, e in self.records.items() if self._is_kept(slot, planned)}
+        own = {}
+        relayed = {}
+        missed = {}
+        for slot, entry in planned.items():
+            key = replica_hash(slot)
+            announced = [each[key] for each in heard.values() if key in each]
+            stored = [self.records[slot]] if slot in self.records else []
+            newest = revision_records.newest_record([*stored, *announced], entry)
+            if place := agent.assigned.get(slot):
+                if newest and is_relied_on and is_starting and self._has_missed(place, newest):
+                    missed[slot] = newest.revision
+                    records[slot] = stored[0]
+                else:
+                    own[slot] = self._own_record(place)
+                    records[slot] = revision_records.confirmed(own[slot], entry)
+            elif record := self._owners_record(view, heard, entry):
+                records[slot] = revision_records.confirmed(record, entry)
+            elif newest:
+                records[slot] = relayed[slot] = newest
+        self.records = records
+        others = {slot: e.revision for slot, e in records.items() if slot not in agent.assigned}
+        self.revisions = others | missed if is_relied_on else {}
+        self.waits = {
+            slot: f"waiting for revision {revision}, which it ran on another device"
+            for slot, revision in missed.items()
+        }
+        self.gossip.publish(revision_records.encode_gossip(own | relayed))
+
+    def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
+        """Return whether an updated replica may be missing from the plan only while it moves."""
+        newest = self.agent.ledger.deployments.get(deployment_of(slot))
+        is_updated = newest is not None and 0 < newest.fallback < self.records[slot].revision
+        return is_updated and slot not in planned and slot not in self.agent.assigned
+
+    def _own_record(self, place: ReplicaPlace) -> RevisionRecord:
+        record = self.records.get(place.slot, RevisionRecord(0, 0))
+        newest = self.agent.ledger.deployments.get(place.deployment)
+        gates = self.agent.rollouts.revision_change_conditions()
+        if newest and place.version < newest.version and gates.has_revision_failed(newest):
+            record = replace(record, failed=newest.version)
+        return RevisionRecord(place.term, place.version, failed=record.failed)
+
+    def _owners_record(
+        self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot
+    ) -> RevisionRecord | None:
+        """Return the owner's record. A claim stands in for one that did not fit, or is late."""
+        owner = self.failover.ownership.owner_device_id(Slot(entry.slot)) or entry.device
+        if record := heard.get(owner, {}).get(replica_hash(entry.slot)):
+            return record
+        claim = read_claim(view, owner, entry.slot)
+        if claim and claim.state == "running":
+            return RevisionRecord(claim.term, claim.version)
+        return None
+
+    def _has_missed(self, place: ReplicaPlace, newest: RevisionRecord) -> bool:
+        """Return whether a later owner has updated a local replica that has yet to start again."""
+        stored = self.records.get(place.slot)
+        is_alive = any(e.slot == place.slot and e.is_alive for e in self.agent.observed.containers)
+        is_later = stored is not None and newest.term > stored.term
+        return is_later and newest.revision > place.version and not is_alive

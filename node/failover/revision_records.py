@@ -1,0 +1,88 @@
+"""Records which revision each replica of the site runs.
+
+Invariant: only a replica's owner changes its revision. A takeover or a move continues the recorded
+one, and never starts a revision that is older than the last writer of the data that it opens.
+
+1. The owner saves its replicas' revisions in one write before it starts them
+   (`node.desired.agent`), and announces them in signed gossip. Every device stores these records.
+2. The signed revision supplies the rest: failover mode, lease, group, replication and secrets.
+3. A record admits its revision in a closed wave (`node.rollout.revision_choice`).
+4. While an owner announces nothing, as after a power cut, its neighbours announce what they have
+   stored. The highest term wins, and within a term the highest revision.
+5. Gossip can be lost, so each sync also names the revision that wrote its data (`Marks.writer`).
+   That limit holds at every site, whatever the hub signs.
+
+The operator's orders do not wait for the lost owner: a rollback lifts the limit, and a revision
+without a rollout replaces all earlier ones at once.
+
+A device that was off or downgraded may have missed an update. So a record ends if the site's plan
+changes to another revision while the owner is not heard. `node.rollout.inferred_revisions` stands
+in for a missing record, and for all of them at a site with an older release.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from edge import decoding
+from edge.documents import PlanSlot
+from edge.names import Counter
+from edge.trust.versions import VERSION_JUMP_MAX
+from netmesh.wire import GOSSIP_BODY_MAX
+from node.failover.models import replica_hash
+
+GOSSIP_KEYS = tuple(f"revisions:{number}" for number in range(16))
+"""Records share entries, of which a device has only 256. Each takes about twelve."""
+
+
+class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
+    """The revision of one replica."""
+
+    term: Counter
+    revision: Counter
+    planned: Counter = 0
+    """The revision in the site's plan when the owner was last heard."""
+    failed: Counter = 0
+    """The deployment's last revision that an owner had to roll back."""
+
+    def matches(self, entry: PlanSlot) -> bool:
+        """Return whether the site's plan shows no update that this record may have missed."""
+        return self.term > entry.term or entry.version in {self.revision, self.planned}
+
+
+RecordsByHash = dict[Annotated[int, Meta(ge=0)], RevisionRecord]
+"""Records by `replica_hash`."""
+
+
+def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> RevisionRecord | None:
+    """Return the record that counts while the owner is not heard."""
+    plausible = (each for each in records if each.term <= entry.term + VERSION_JUMP_MAX)
+    return max((each for each in plausible if each.matches(entry)), default=None)
+
+
+def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
+    """Return an owner's record in the form to store."""
+    return replace(record, planned=0 if entry.version == record.revision else entry.version)
+
+
+def encode_gossip(records: Mapping[str, RevisionRecord]) -> dict[str, bytes]:
+    """Return gossip entries with as many of the records as fit, in their order."""
+    chunks: list[RecordsByHash] = []
+    for slot, record in records.items():
+        entry = {replica_hash(slot): record}
+        if chunks and len(msgspec.msgpack.encode(chunks[-1] | entry)) <= GOSSIP_BODY_MAX:
+            chunks[-1] |= entry
+        else:
+            chunks.append(entry)
+    return dict(zip(GOSSIP_KEYS, map(msgspec.msgpack.encode, chunks), strict=False))
+
+
+def decode_gossip(entries: Mapping[str, bytes]) -> RecordsByHash:
+    """Return the records that one device announces; skip malformed entries."""
+    records: RecordsByHash = {}
+    for body in filter(None, map(entries.get, GOSSIP_KEYS)):
+        records |= decoding.try_decode(body, RecordsByHash, codec=decoding.MSGPACK) or {}
+    return records

@@ -1,0 +1,213 @@
+"""Infers a replica's revision where there is no record of it (`node.failover.revision_records`).
+
+That is so at a site with release 0.4.0 or earlier, and until an owner's first announcement. The
+rules are those of 0.4.0, because the devices of a mixed site must agree. Do not extend them.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import ReplicaPlace, Workload
+from edge.names import Slot, deployment_of, parts_of, workload_of
+from edge.placement import colocation, slot_kinds
+from edge.placement.replica_revisions import (
+    ReplicaSettings,
+    is_outgoing,
+    is_superseded,
+    replica_spec,
+)
+from edge.trust import Ledger
+from node.rollout.limits import DeviceStatus
+from node.rollout.revision_rules import DeploymentsByRevision
+
+
+def last_revision(slot: str, device: DeviceStatus) -> int:
+    """Return a neighbour's replica's revision by its claim, or else by the plan; 0 if unknown."""
+    planned = device.planned.get(slot)  # the only source for a replica without failover
+    return device.ownership.versions.get(slot, planned.version if planned else 0)
+
+
+def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: bool) -> int:
+    """Return the revision that a local replica had on a neighbour while this device was away.
+
+    Neighbours pass on the plan, but not the assignment, whose revision may be older than the data.
+    """
+    planned = device.planned.get(place.slot)
+    if planned is None or planned.node == device.name or place.slot not in device.ownership.ours:
+        return 0
+    if is_assigned and planned.term <= place.term:
+        return 0
+    return min(planned.version, device.ownership.versions.get(place.slot, 0))
+
+
+def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
+    """Return the value of `ReplicaOwnership.superseded`."""
+    return {
+        slot: version
+        for slot, version in current_announcements(ledger, announced).items()
+        if is_superseded(version, ledger.deployments.get(deployment_of(slot)))
+    }
+
+
+def replica_settings(
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
+) -> ReplicaSettings:
+    """Return a replica's settings; ``running`` has the revisions from claims and the plan."""
+    newest = ledger.deployments[deployment_of(slot)]
+    deployment = _defining_revision(ledger, slot, revisions, running)
+    is_pinned = False
+    if own := replica_spec(slot, running.get(slot, 0), revisions):
+        modes = (own[1].failover, _failover_mode(deployment, slot))
+        is_outgoing_group = own[0].together and is_outgoing(own[0].version, newest)
+        is_pinned = is_outgoing_group and modes == ("strict", None)
+        if is_pinned or _keeps_failover_mode(ledger, slot, *modes):
+            deployment = own[0]
+    return ReplicaSettings(_without_unused_secrets(deployment, slot, revisions, running), is_pinned)
+
+
+def _without_unused_secrets(
+    new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
+) -> Deployment:
+    """Drop the secrets that a rollout adds to a replica or its group, until they are updated.
+
+    A takeover starts the old revision, so a secret that was never set must not prevent it.
+    """
+    _, separator, suffix = parts_of(slot)
+
+    def as_running(workload: Workload) -> Workload:
+        member = f"{new.name}/{workload.name}{separator}{suffix}"
+        own = replica_spec(member, running.get(member, 0), revisions)
+        if own is None or not is_outgoing(own[0].version, new):
+            return workload
+        used = {name: each for name, each in workload.secrets.items() if name in own[1].secrets}
+        return replace(workload, secrets=used)
+
+    return replace(new, workloads=tuple(map(as_running, new.workloads))) if new.fallback else new
+
+
+def _outgoing_revision(
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
+) -> Deployment | None:
+    """Return the old revision that a replica or its group runs, or else the rollback target."""
+    newest = ledger.deployments[deployment_of(slot)]
+    stored = [each for each in revisions.values() if each.name == newest.name]
+    members = [slot]
+    if any(e.together for e in stored) and any(is_superseded(e.version, newest) for e in stored):
+        group = colocation.colocation_group_key(slot)
+        placed = _scheduled_revisions(ledger, newest.name, in_use)
+        members = [each for each in placed if colocation.colocation_group_key(each) == group]
+    for member in sorted(members, key=lambda each: (each != slot, each)):
+        own = replica_spec(member, in_use.get(member, 0), revisions)
+        if own is None or not is_outgoing(own[0].version, newest):
+            continue
+        if member == slot or own[0].together or newest.together:
+            return own[0]
+    return revisions.get((newest.name, newest.fallback))
+
+
+def _defining_revision(
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
+) -> Deployment:
+    """Return the newest revision, or the outgoing one while only that describes a replica.
+
+    A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
+    good after a rollback. It must keep its failover and its lease. The same applies if the newest
+    one changes the failover mode.
+    """
+    name = deployment_of(slot)
+    newest = ledger.deployments[name]
+    previous = _outgoing_revision(ledger, slot, revisions, in_use)
+    if previous is None:
+        return newest
+    is_kept = any(slot_kinds.workload_has_replica(each, slot) for each in newest.workloads)
+    is_regrouped = _group_members(previous) != _group_members(newest)
+    is_changed = is_regrouped or _switches_failover(previous, newest)
+    if is_kept and not is_changed:
+        return newest
+    running = _scheduled_revisions(ledger, name, in_use)
+    if is_regrouped and _is_group_yet_to_update(ledger, previous, running, in_use):
+        return previous
+    if is_changed and {*running.values()} == {previous.version}:
+        return newest if _has_left_group(previous, newest, running) else previous
+    if running.get(slot) != previous.version or previous.together or (is_kept and is_regrouped):
+        return newest
+    return previous
+
+
+def _is_group_yet_to_update(
+    ledger: Ledger, previous: Deployment, scheduled: Collection[str], in_use: Mapping[str, int]
+) -> bool:
+    """Return whether a whole group still runs ``previous``, whatever its owner was assigned.
+
+    The hub may assign an update to a device that is already dead. A takeover starts the revision
+    that last ran, and so needs that revision's members.
+    """
+    if any(each.deployment == previous.name for each in ledger.assigned_replicas):
+        return False
+    is_whole = previous.together and {*map(workload_of, scheduled)} == _group_members(previous)
+    return is_whole and all(in_use.get(slot) == previous.version for slot in scheduled)
+
+
+def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
+    """Return whether a workload has different failover modes in two revisions."""
+    old = previous.workloads_by_name
+    return any(e.failover != old[e.name].failover for e in newest.workloads if e.name in old)
+
+
+def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
+    """Return whether a group's surviving members have all left those that ``newest`` removes.
+
+    They run at another site or without failover, so the rest of the group must not start them.
+    """
+    started = {each.name for each in previous.workloads if each.replicas or each.every}
+    surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
+    return bool(surviving) and surviving.isdisjoint(map(workload_of, scheduled))
+
+
+def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
+    """Return whether a replica that still runs in mode ``before`` must ignore the mode ``after``.
+
+    It keeps its lease, and does not wait for one that voters refuse because the plan omits it.
+    """
+    if (before, after) == ("none", "strict"):
+        return all(each.slot != slot for each in ledger.plan_slots)
+    return before == "strict" and after in {"available", "none"}
+
+
+def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
+    """Return the revisions that neighbours announced, unless an update has ended the failover.
+
+    Such an update is never announced: the owner still runs the replica, but no longer claims to.
+    """
+
+    def is_outdated(slot: str, version: int) -> bool:
+        newest = ledger.deployments.get(deployment_of(slot))
+        if newest is None or version >= newest.version or _failover_mode(newest, slot) != "none":
+            return False
+        return all(e.version >= newest.version for e in ledger.plan_slots if e.slot == slot)
+
+    return {str(slot): each for slot, each in announced.items() if not is_outdated(slot, each)}
+
+
+def _failover_mode(revision: Deployment, slot: str) -> str | None:
+    modes = (e.failover for e in revision.workloads if slot_kinds.workload_has_replica(e, slot))
+    return next(modes, None)
+
+
+def _group_members(deployment: Deployment) -> set[str]:
+    return {each.name for each in deployment.workloads if deployment.together}
+
+
+def _scheduled_revisions(
+    ledger: Ledger, deployment: str, in_use: Mapping[str, int]
+) -> dict[str, int]:
+    """Return the revision of each replica that the hub has placed at the site or on this device."""
+    versions = {each.slot: each.version for each in ledger.plan_slots}
+    for place in ledger.assigned_replicas:
+        # A paused rollout still assigns a revision that the device has rolled back.
+        is_reverted = versions.get(place.slot) == in_use.get(place.slot, 0) < place.version
+        if not is_reverted:
+            versions[place.slot] = place.version
+    return {slot: each for slot, each in versions.items() if deployment_of(slot) == deployment}

@@ -1,0 +1,123 @@
+"""A takeover or a move in the middle of a rollout keeps the replica's revision."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from edge.sim.device.runtime import ContainerRun
+from edge.sim.results import runner
+from node.failover.revision_exchange import RECORDS_FILE
+from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
+from tests.sim.test_site_needs import run_until
+from tests.sim.test_site_rollout_edits import NEW, deploy
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+VOLUME = SERVICE | {"volumes": ["data:/data"]}
+REPLICATED = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
+STRICT = {"failover": "strict"}
+PINNED = {"failover": "none"}
+KINDS = {
+    "strict-data": REPLICATED | STRICT,
+    "data": REPLICATED,
+    "strict": SERVICE | STRICT,
+    "stateless": SERVICE,
+}
+
+
+def running(world) -> ContainerRun:
+    (only,) = (each for each in world.container_runs if each.is_running)
+    return only
+
+
+def rows(world) -> set:
+    return set(world.nodes[running(world).node].storage.volumes["shop", "data"].files.rows)
+
+
+def update(world, workloads, healthy_for: str = "5m") -> None:
+    rollout = {"waves": ["1", "100%"], "healthy_for": healthy_for}
+    rollout["progress_deadline"] = "10m"
+    deploy(world, workloads, {"rollout": rollout}, "--timeout 1s")
+
+
+def start_canary(world, workload, name="db", healthy_for="5m") -> str:
+    """Return the canary's device, once it runs revision 2."""
+    assert deploy(world, {"db": workload}, {}) == ExitCode.OK
+    owner = running(world.run_for(12)).node
+    update(world, {name: workload | NEW}, healthy_for)
+    run_until(world, lambda: world.container_runs[-1].version == 2)
+    return owner
+
+
+def cut_uplinks(world) -> None:
+    world.network.cut_links(network.links_between_groups(world.nodes, [network.BROKER]))
+
+
+def assert_kept(world, former: str) -> None:
+    assert running(world).node != former
+    assert {each.version for each in world.container_runs[1:]} == {2}
+    assert not runner.check_safety(world)
+
+
+@pytest.mark.parametrize("has_hub", [True, False])
+@pytest.mark.parametrize("kind", KINDS)
+def test_canary_fails_over_to_a_closed_wave(world, kind, has_hub) -> None:
+    owner = start_canary(world, KINDS[kind])
+    if not has_hub:
+        cut_uplinks(world)
+    world.nodes[owner].cut_power()
+    assert_kept(world.run_for(30), owner)
+
+
+@pytest.mark.parametrize(("kind", "has_records"), [("strict", True), ("strict-data", False)])
+def test_canary_keeps_its_revision_after_a_power_cut_of_the_site(world, kind, has_records) -> None:
+    """The copy alone is enough, as when the owner's last gossip was lost."""
+    owner = start_canary(world, KINDS[kind])
+    cut_uplinks(world.run_for(15))
+    for node in world.nodes.values():
+        if not has_records:
+            node.daemon.site.store.disk.save(RECORDS_FILE, None)
+        node.cut_power()
+    for name in sorted(world.nodes.keys() - {owner}):
+        world.nodes[name].boot()
+    assert_kept(world.run_for(90), owner)
+
+
+@pytest.mark.parametrize("name", ["db", "store"])
+@pytest.mark.parametrize("workload", [VOLUME | PINNED, REPLICATED | STRICT], ids=["none", "strict"])
+def test_drained_canary_keeps_its_revision(world, workload, name) -> None:
+    owner = start_canary(world, workload, name)
+    before = rows(world.run_for(5))
+    assert run(world, f"node drain {owner} --wait --timeout 60s") == ExitCode.OK
+    assert_kept(world.run_for(10), owner)
+    assert before <= rows(world)
+
+
+@pytest.mark.parametrize("name", ["db", "store"])
+def test_abort_rolls_back_a_canary_that_has_failed_over(world, name) -> None:
+    owner = start_canary(world, REPLICATED | STRICT, name)
+    world.run_for(15).nodes[owner].cut_power()
+    assert_kept(world.run_for(30), owner)
+    world.nodes[owner].boot()
+    run(world, "rollout abort shop")
+    assert running(world.run_for(30)).version == 1
+
+
+@pytest.mark.parametrize("kind", ["stateless", "strict-data"])
+def test_rollout_ends_after_its_only_replica_has_failed_over(world, kind) -> None:
+    owner = start_canary(world, KINDS[kind], healthy_for="10s")
+    world.nodes[owner].cut_power()
+    world.run_for(30).nodes[owner].boot()
+    assert run(world, "rollout watch shop --timeout 90s") == ExitCode.OK
+    assert running(world).version == 2
+
+
+@pytest.mark.parametrize("new", [CRASH, CRASH | {"volumes": []}], ids=["same", "stateless"])
+def test_move_takes_the_data_along_after_a_rollback(world, new) -> None:
+    assert deploy(world, {"db": VOLUME}, {}) == ExitCode.OK
+    assert deploy(world, {"db": VOLUME | new}, {"rollout": ROLLOUT}) == ExitCode.ROLLOUT_FAILED
+    before = rows(world.run_for(10))
+    target = min(world.nodes.keys() - {running(world).node})
+    assert run(world, f"move shop/db --to {target} --timeout 60s") == ExitCode.OK
+    assert running(world.run_for(10)).node == target
+    assert before <= rows(world)
