@@ -4,6 +4,8 @@ WATCHDOG_MIN_GRACE = 120.0
 """Seconds after the deadline in which the updater can roll back, and keep the log."""
 BOOT_ATTEMPTS = 2
 """One power cut does not fail a trial, and a system that hangs costs only two timeouts."""
+SLOW_RESTART = 30.0
+"""Seconds that edge-node may need for a restart on a slow or busy device."""
 RESTART_TIME = 420.0
 """Seconds for the shutdown, and for the old release to start again."""
 

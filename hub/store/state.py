@@ -251,7 +251,9 @@ class HubState(Struct, kw_only=True):
     def plan_upgrade(self, statuses: Mapping[NodeName, DeviceStatus], now: float) -> UpgradePlan:
         """Return the permits and the progress of the newest upgrade."""
         liveness = self.device_liveness_data
-        fleet = upgrade_inputs.take_snapshot(self.ledger, statuses, self.assignments, liveness)
+        fleet = upgrade_inputs.take_snapshot(
+            self.ledger, statuses, self.assignments, liveness, self.cache.history
+        )
         return planner.plan_upgrade(fleet, now)
 
     def revoked_read_only_certs(self, now: float) -> list[IssuedCertificate]:

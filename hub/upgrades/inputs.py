@@ -6,11 +6,14 @@ from collections.abc import Mapping
 from edge.documents import Assignment, Plan, Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.names import NodeName
+from edge.placement.replica_revisions import replica_spec
 from edge.trust import Ledger
 from edge.upgrades import releases
+from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.states import UpgradeState
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus, LivenessData
+from hub.fleet.revisions import RevisionHistory
 from hub.placement import fencing, gateways
 from hub.upgrades.models import UpgradeDevice, UpgradeFleet
 
@@ -27,6 +30,7 @@ def take_snapshot(
     statuses: Mapping[NodeName, DeviceStatus],
     assignments: Mapping[str, Assignment],
     liveness: LivenessData,
+    history: RevisionHistory,
 ) -> UpgradeFleet:
     """Return the planner's input."""
     members = {e.device: e for e in statuses.values() if e.is_approved and not e.is_revoked}
@@ -58,6 +62,7 @@ def take_snapshot(
             offline_since=None if member.is_reporting else left_at,
             is_only_route=device in direct and routes[member.site] == 1,
             must_move_gateway=device in movable,
+            has_short_lease=member.site in ledger.voters and _has_short_lease(report, history),
         )
     return UpgradeFleet(
         upgrade=ledger.upgrade,
@@ -70,6 +75,14 @@ def take_snapshot(
         online=frozenset(each.name for each in members.values() if each.is_reporting),
         known_at=devices.liveness_known_at(ledger, liveness),
     )
+
+
+def _has_short_lease(report: Report, history: RevisionHistory) -> bool:
+    running = (each for each in report.replicas if each.state in {"starting", "running"})
+    specs = (
+        replica_spec(e.slot, 0, {}, history.deployment(e.deployment, e.version)) for e in running
+    )
+    return any(e and e[1].failover == "strict" and e[1].lease < SLOW_RESTART for e in specs)
 
 
 def _movable_gateways(plans: Mapping[str, Plan], members: Mapping[str, DeviceStatus]) -> set[str]:

@@ -25,6 +25,8 @@ class UpgradeDevice(Struct, frozen=True, kw_only=True, gc=False):
     """Whether it is the only device of its site that reaches the hub directly."""
     must_move_gateway: bool = False
     """Whether traffic between sites still passes through it, and a neighbour can take that over."""
+    has_short_lease: bool = False
+    """Whether it runs a ``strict`` replica that needs an extended lease to survive a restart."""
 
     @property
     def is_online(self) -> bool:

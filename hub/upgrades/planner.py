@@ -46,6 +46,8 @@ class _Entry(Struct, kw_only=True, gc=False):
     permit: UpgradePermit | None = None
     hold: str = ""
     """Why the hub holds the device back."""
+    is_blocked: bool = False
+    """Whether that needs an operator."""
 
 
 def plan_upgrade(fleet: UpgradeFleet, now: float) -> UpgradePlan:
@@ -101,6 +103,7 @@ class _Planner:
 
     def plan(self) -> UpgradePlan:
         self._apply_site_rules()
+        self._block_unextended_restarts()
         wave = self._open_wave()
         witnesses = self._permit_preparation(wave)
         down = [each for each in self.entries if _is_down(each)]
@@ -172,6 +175,23 @@ class _Planner:
                 others = (each for each in queues[device.site] if each is not entry)
                 if any(each.wave == 0 or not is_canary for each in others):
                     entry.hold = "it is its site's only route to the hub, so it goes last"
+
+    def _block_unextended_restarts(self) -> None:
+        """Hold back a restart for which a lease cannot be extended, since that needs every voter.
+
+        An operator accepts the risk by skipping the device. A rollback does not wait.
+        """
+        expected = self.fleet.online.union(e.device.name for e in self.entries if _is_down(e))
+        for entry in self.unfinished:
+            device = entry.device
+            is_next = entry.state == UpgradeState.READY and device.is_online and not entry.attempt
+            is_at_risk = device.has_short_lease and device.status.system == releases.PACKAGE_SYSTEM
+            if not (is_next and is_at_risk) or entry.is_skipped or self.is_revert:
+                continue
+            if missing := [e for e in self.fleet.voters.get(device.site, ()) if e not in expected]:
+                risk = "a slow restart would stop its strict replicas; resuming accepts that"
+                entry.hold = f"voter {join_truncated(missing)} is offline: {entry.hold or risk}"
+                entry.is_blocked = True
 
     def _is_awaited(self, entry: _Entry) -> bool:
         """Return whether the rollout cannot end without an unfinished device."""
@@ -291,7 +311,7 @@ class _Planner:
             name=device.name,
             site=device.site,
             wave=entry.wave,
-            state=state,
+            state=UpgradeState.BLOCKED if entry.is_blocked else state,
             reason=reason,
             is_revert=entry.is_revert,
             is_online=device.is_online,

@@ -15,12 +15,11 @@ from edge.services import policy
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_duration, format_size
 from edge.upgrades import deadlines, releases
+from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
 
 ARCHITECTURES = ("amd64", "arm64")
 LEASE_EXTENSION_SCHEMA = 12
-SLOW_RESTART = 30.0
-"""Seconds that edge-node may need for a restart on a slow or busy device."""
 LIMITED_ROLLBACK_CAUSES = {
     "detected": "the firmware cannot count boot attempts",
     "possible": "if the firmware is U-Boot before 2025.07, it cannot count boot attempts",
@@ -258,7 +257,9 @@ def format_plan(plan: UpgradePlan) -> list[str]:
     if names := join_truncated(plan.short_leases):
         risk = f"{names} (strict) will restart if edge-node takes longer to start than its lease"
         lines.append(f'warning: {risk}; set lease = "{SLOW_RESTART:g}s" to avoid that')
-        lines.append("  from 0.4 on, it is enough that all voters are online (edgectl site voters)")
+        lines.append(
+            "  from 0.4 on, it is enough that all voters are online; the hub waits for that"
+        )
     offline = join_truncated(plan.offline)
     if offline:
         lines.append(f"  offline, will upgrade later: {offline}")

@@ -4,6 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from edge.ctl.upgrade import orders
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.rollout.shapes import Limit, Wave
 from edge.upgrades import releases
@@ -102,3 +103,21 @@ def test_work_is_linear_in_the_number_of_devices() -> None:
         return call_count.count_calls(lambda: plan(*fleet, device("n1", "committed")))
 
     assert calls(200) < 4.2 * calls(50)
+
+
+def test_restart_that_cannot_extend_a_lease_is_blocked_until_the_operator_resumes() -> None:
+    fleet = UpgradeFleet(
+        upgrade=builders.upgrade(),
+        devices=(device("n1", "ready", site="a", has_short_lease=True),),
+        voters={"a": ("n2", "n3", "n4")},
+        online=frozenset({"n1", "n2", "n3"}),
+    )
+    blocked = planner.plan_upgrade(fleet, NOW)
+    assert (blocked.progress.devices[0].state, granted(blocked)) == ("blocked", set())
+    resumed = orders.apply_action(builders.upgrade(), blocked.progress, "resume")
+    for changed in (
+        replace(fleet, upgrade=resumed),
+        replace(fleet, online=fleet.online | {"n4"}),
+        replace(fleet, devices=(device("n1", "ready", site="a"),)),
+    ):
+        assert granted(planner.plan_upgrade(changed, NOW)) == {"n1"}
