@@ -39,6 +39,8 @@ UNVERIFIED = "unverified"
 
 The code is ``hours``, ``clock`` (it cannot tell when its hours begin), ``reload`` or ``failed``.
 """
+NOT_EXCLUSIVE = "not-exclusive"
+"""``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``. Set by the hub."""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 

@@ -125,6 +125,7 @@ class Kind(Enum):
     REPLICA_FLAPPING = _Names("replicas", "flapping")
     REPLICA_OUTDATED = _Names("replicas")
     REPLICA_DUPLICATED = _Names("replicas")
+    REPLICA_NOT_EXCLUSIVE = _Names("replicas")
     DEVICE_DOWNGRADED = _Names("replicas")
     LOG_FORWARDING_FAILED = _Names("logs", "log-forwarding-failed")
 

@@ -93,7 +93,7 @@ def _check_healthy(row: ReplicaRow, now: float) -> Iterator[Problem]:
 
 
 def check_conditions(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the collectors that do not get all logs, and the devices that were downgraded."""
+    """Yield incomplete log forwarding, incomplete changes to ``strict``, and downgraded devices."""
     downgraded = defaultdict(set)
     for row in (each for each in rows.replicas if each.conditions):
         if cause := conditions.find_value(row, conditions.LOG_FORWARDING, "problem"):
@@ -101,6 +101,12 @@ def check_conditions(rows: FleetRows) -> Iterator[Problem]:
             summary = f"{subject.name} on {row.node}: {cause}"
             advice = f"edgectl ps {row.deployment}"
             yield Problem(Kind.LOG_FORWARDING_FAILED, subject, "warning", summary, advice)
+        if cause := conditions.find_value(row, conditions.NOT_EXCLUSIVE, "problem"):
+            summary = f"{row.slot} is {cause}"
+            advice = "bring that device online, or switch it off and revoke it"
+            yield Problem(
+                Kind.REPLICA_NOT_EXCLUSIVE, replica_subject(row), "notice", summary, advice
+            )
         if conditions.find(row, conditions.COMPATIBLE_COPY):
             downgraded[row.node].add(row.deployment)
     for node, deployments in sorted(downgraded.items()):

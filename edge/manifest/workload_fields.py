@@ -69,7 +69,7 @@ WORKLOAD_FIELDS = {
     ),
     "failover": Field(
         choice(readers.FAILOVER_CHOICES),
-        'Whether a replica moves if its device fails. "strict" never runs two copies.',
+        'Whether a replica moves if its device fails. "strict" runs it only under a lease.',
         read=readers.read_failover,
         bundle="value",
     ),

@@ -7,8 +7,10 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.health.problems import Kind
 from edge.sim import network
 from edge.sim.device import runtime
+from tests.sim.combined import diagnosis
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
 
 __all__ = ["world"]
@@ -147,3 +149,36 @@ def test_update_from_strict_that_moves_waits_for_the_isolated_owner(world):
     isolate(world, "n1", 20)
     assert deploy(world, {"db": moved}, {}) == ExitCode.OK
     assert_one_at_a_time(world, "db.1")
+
+
+@with_and_without_rollout
+def test_change_to_strict_is_not_exclusive_until_the_former_owner_confirms(world, settings):
+    def is_exclusive() -> bool:
+        return all(e.kind is not Kind.REPLICA_NOT_EXCLUSIVE for e in diagnosis.current_problems())
+
+    assert deploy(world, {"db": SERVICE}, settings) == ExitCode.OK
+    isolate(world, world.run_for(5).container_runs[0].node, 60)
+    assert deploy(world.run_for(10), {"db": STRICT}, settings) == ExitCode.OK
+    assert sum(each.is_running for each in world.container_runs) == 2
+    assert not is_exclusive()
+    assert sum(each.is_running for each in world.run_for(80).container_runs) == 1
+    assert is_exclusive()
+
+
+@pytest.mark.parametrize("world", [{"a": 5}], indirect=True)
+def test_rollout_renames_several_replicas_in_pairs(world):
+    three = STRICT | {"replicas": 3}
+    assert deploy(world, {"db": three}, {}) == ExitCode.OK
+    assert deploy(world, {"new": three | NEW_IMAGE}, {"rollout": ROLLOUT}) == ExitCode.OK
+    runs = {each.slot: each for each in world.container_runs}
+    for number in (1, 2, 3):
+        gap = runs[f"shop/new.{number}"].began_at - runs[f"shop/db.{number}"].ended_at
+        assert 0 <= gap < 3
+
+
+@pytest.mark.parametrize("was_together", [True, False])
+def test_rename_that_also_changes_the_group_runs_one_copy(world, was_together):
+    assert deploy(world, {"db": STRICT, "web": STRICT}, {"together": was_together}) == ExitCode.OK
+    settings = {"together": not was_together, "rollout": ROLLOUT}
+    assert deploy(world, {"new": STRICT | NEW_IMAGE, "web": STRICT}, settings) == ExitCode.OK
+    assert_one_at_a_time(world.run_for(10), "new.1")

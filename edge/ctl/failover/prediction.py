@@ -226,7 +226,7 @@ def _describe_strict(site: SiteSnapshot, moves: str, *, can_move: bool) -> str:
     needs_half = half > need and can_move
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
     quorum = f"{need} of {count} voters ({join_truncated(voters)})"
-    return f"{moves}; never runs twice, and needs {quorum}{also if needs_half else ''}"
+    return f"{moves}; its lease needs {quorum}{also if needs_half else ''}"
 
 
 def _describe_lost_voters(site: SiteSnapshot, moves: str) -> Prediction:

@@ -31,7 +31,12 @@ PS_FIELDS = (
     "since",
 )
 DEGRADED_CONDITIONS = frozenset(
-    {conditions.LOG_FORWARDING, conditions.COMPATIBLE_COPY, conditions.UNVERIFIED}
+    {
+        conditions.LOG_FORWARDING,
+        conditions.COMPATIBLE_COPY,
+        conditions.UNVERIFIED,
+        conditions.NOT_EXCLUSIVE,
+    }
 )
 """The conditions for which `ps` shows the reason of a healthy replica."""
 JOB_FIELDS = (*PS_FIELDS, "reason", "job")

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import rollout_status, rotation_status, secret_rotation
+from edge import conditions, rollout_status, rotation_status, secret_rotation
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import device_rows
@@ -74,6 +74,7 @@ class Update(RevisionStep, kw_only=True):
                 return Progress("failed", problem)
             case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
                 notices = list(outcome.unverified_warnings(view))
+                notices += _exclusivity_warnings(rows.status)
                 if names := join_truncated(result.waiting):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
                 if isinstance(result, outcome.RolloutDone) and result.remark:
@@ -158,6 +159,14 @@ class Update(RevisionStep, kw_only=True):
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
         return math.inf if self.is_staged and not is_done else DEFAULT_TIMEOUT
+
+
+def _exclusivity_warnings(status: Status) -> list[str]:
+    return [
+        f"warning: {row.replica} is {problem}"
+        for row in status.replicas
+        if (problem := conditions.find_value(row, conditions.NOT_EXCLUSIVE, "problem"))
+    ]
 
 
 def _requires_replica(workload: Workload, row: ReplicaRow) -> bool:

@@ -27,7 +27,7 @@ PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
 FAILOVER_LABELS = {
     "none": "none",
     "available": "automatic",
-    "strict": "automatic (never runs twice)",
+    "strict": "automatic (strict)",
 }
 
 

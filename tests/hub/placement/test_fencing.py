@@ -5,8 +5,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from edge import site_features
 from edge.documents import Assignment
-from edge.model import Held
+from edge.model import Held, Neighbour
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing
@@ -187,3 +188,32 @@ def test_move_to_another_site_outlasts_the_extended_lease_of_a_revoked_device() 
     last = decide(now=later.wake_at, lease_ends=later.lease_ends)
     assert last.slot_owners[SLOT].node == AFTER
     assert not last.lease_ends
+
+
+def test_move_to_another_site_outlasts_a_device_whose_name_a_replacement_has_taken() -> None:
+    far = replace(FLEET[AFTER], site="far")
+    own = a.report(N1, replicas=(a.status(SLOT),))
+    for report, must_wait in ((own, False), (replace(own, device=a.Device("old").id), True)):
+        inputs = fencing_input(far, reports=[report])
+        assert fencing.may_have_unreported_copy(inputs, SLOT, BEFORE, AFTER) == must_wait
+
+
+@pytest.mark.parametrize("is_dead", [True, False])
+def test_move_to_another_site_allows_for_an_unreported_takeover(*, is_dead: bool) -> None:
+    seen = (Neighbour(device=N3.id, name="n3", state="dead" if is_dead else "alive"),)
+    inputs = fencing_input(
+        replace(FLEET[AFTER], site="far"),
+        reporting(N1, assignment_held(2), plan_held(5), neighbours=seen),
+        reporting(N2, plan_held(5), neighbours=seen),
+        plans={"home": site_features.mark_plan(PLAN, [])},
+        voters={"home": a.voters(N1, N2, N3)},
+    )
+    assert ("n3" in wait_reason(inputs)) != is_dead
+    assert fencing.may_have_unreported_copy(inputs, SLOT, BEFORE, AFTER)
+
+
+@pytest.mark.parametrize(("site", "is_free"), [("home", True), ("far", False)])
+def test_failed_device_without_a_copy_delays_no_neighbour(site: str, *, is_free: bool) -> None:
+    target = reporting(N4, neighbours=(Neighbour(device=N1.id, name="n1", state="dead"),))
+    inputs = fencing_input(reporting(N1, assignment_held(1)), replace(target, site=site))
+    assert (not wait_reason(inputs)) == is_free

@@ -25,6 +25,7 @@ from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
 from edge.secret_files import SECRET_FILES_FEATURE
+from edge.site_features import TRANSITIONS_FEATURE
 from edge.text_utils import join_truncated
 from edge.virtual_machines import KVM_DEVICE
 
@@ -233,6 +234,10 @@ def _order_on_devices(
 ) -> UpdateOrder:
     """Return a workload's update order; stop-first if any of the changes' devices uses that."""
     devices = _devices(inputs, changes)
+    old = inputs.old_workloads.get(name)
+    is_upgraded = any(TRANSITIONS_FEATURE in each.features for each in devices)
+    if old and old.failover == "strict" and inputs.after.rollout and is_upgraded:
+        return UpdateOrder(order="stop-first", why=order.never_beside(old))
     is_supported = any(order.IMAGE_VOLUMES_FEATURE in each.features for each in devices)
     paths = inputs.old_image_volumes.get(name, ()) if is_supported else ()
     return update_order(inputs.new_workloads[name], inputs.after.rollout, paths)

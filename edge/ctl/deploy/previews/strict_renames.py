@@ -1,25 +1,41 @@
-"""Warns if a renamed ``strict`` workload may run under both names at once."""
+"""Warns of the edits during which a ``strict`` workload may run twice."""
 
 from collections.abc import Iterator, Sequence
 
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
-from edge.documents.schemas import SITE_SCHEMA
 from edge.placement.renames import strict_predecessors
+from edge.site_features import are_transitions_supported
 from edge.text_utils import join_truncated
 
 
 def overlap_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
-    """Yield a warning unless each old replica's own device stops it before the new one starts."""
-    upgraded = {name for name, node in inputs.nodes.items() if node.schema >= SITE_SCHEMA}
-    reliable = upgraded - inputs.unavailable  # an offline site may have failed over
+    yield from _mode_warnings(inputs, changes)
+    yield from _rename_warnings(inputs, changes)
+
+
+def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
+    running = {each.workload for each in changes if each.before}
+    for name in sorted(running & inputs.old_workloads.keys() & inputs.new_workloads.keys()):
+        old = inputs.old_workloads[name].failover
+        new = inputs.new_workloads[name].failover
+        if old != new == "strict":
+            yield f"{name} is not exclusive until each device that may run it confirms this update"
+        elif (old, new) == ("strict", "none"):
+            yield f"{name} gives up its lease, so a failover during this update can run it twice"
+
+
+def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
+    """Yield a warning for sites with older releases, whose voters do not order the two names."""
+    members = (each for each in inputs.nodes.values() if each.schema)
+    mixed_sites = {e.site for e in members if not are_transitions_supported([e.features])}
+    exposed = {name for name, node in inputs.nodes.items() if node.site in mixed_sites}
     for new, names in strict_predecessors(inputs.before, inputs.after).items():
-        targets = {each.node for each in changes if each.workload == new and each.node}
         for old in sorted(names):
             hosts = {each.before for each in changes if each.workload == old and each.before}
-            if unordered := join_truncated(sorted(hosts - (targets & reliable))):
+            if unordered := join_truncated(sorted(hosts & exposed)):
                 yield (
-                    f"{new} may start while the removed {old} still runs on {unordered}: strict"
-                    " failover applies to one replica name. If they must never overlap, remove"
+                    f"{new} may start while the removed {old} still runs on {unordered}. To prevent"
+                    " that, upgrade edge-node on all devices of the site, or remove"
                     f" {old} in a deploy of its own first"
                 )

@@ -19,7 +19,7 @@ def test_summary_has_placement_failover_and_missing_replicas() -> None:
     assert (tills.where, tills.failover) == ("every till", "none")
     assert (tills.healthy, tills.total, tills.missing) == (20, 24, {"down": 1, "offline": 3})
     payments = summary(shops.state, "payments", shops.now)
-    assert payments.failover == "automatic (never runs twice)"
+    assert payments.failover == "automatic (strict)"
 
 
 def rollout(hub: Hub) -> tuple[int, str, str]:

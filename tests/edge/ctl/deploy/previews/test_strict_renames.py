@@ -6,25 +6,31 @@ from edge.ctl.deploy.previews import strict_renames
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.placement import NodeView
+from edge.site_features import TRANSITIONS_FEATURE
 from tests.support import builders
 
 
-def warnings(target="n1", schema=12, offline=(), failover="strict"):
+def warnings(name="new", modes=("strict", "strict"), older_site="b"):
     before, after = (
-        builders.deployment(workloads=(builders.workload(name, failover=failover),))
-        for name in ("old", "new")
+        builders.deployment(workloads=(builders.workload(each, failover=mode),))
+        for each, mode in zip(("old", name), modes, strict=True)
     )
-    nodes = {name: NodeView(name=name, site="a", schema=schema) for name in ("n1", "n2")}
-    inputs = ImpactInput(before=before, after=after, nodes=nodes, unavailable=frozenset(offline))
-    changes = (
-        ReplicaChange(slot="web/old.1", workload="old", kind="removed", node="", before="n1"),
-        ReplicaChange(slot="web/new.1", workload="new", kind="new", node=target),
-    )
-    return list(strict_renames.overlap_warnings(inputs, changes))
+    nodes = {
+        "n1": NodeView(name="n1", site="a", schema=12, features=(TRANSITIONS_FEATURE,)),
+        "n2": NodeView(name="n2", site=older_site, schema=12),
+    }
+    inputs = ImpactInput(before=before, after=after, nodes=nodes)
+    change = ReplicaChange(slot="web/old.1", workload="old", kind="removed", node="", before="n1")
+    return list(strict_renames.overlap_warnings(inputs, [change]))
 
 
-@pytest.mark.parametrize("cause", [{"target": "n2"}, {"schema": 11}, {"offline": ["n1"]}])
-def test_warns_unless_one_current_device_orders_both(cause):
+def test_warns_of_a_rename_only_at_a_site_with_an_older_device():
     assert not warnings()
-    assert len(warnings(**cause)) == 1
-    assert not warnings(**cause, failover="available")
+    assert len(warnings(older_site="a")) == 1
+    assert not warnings(older_site="a", modes=("available", "available"))
+
+
+@pytest.mark.parametrize("modes", [("available", "strict"), ("none", "strict"), ("strict", "none")])
+def test_warns_of_a_change_of_the_mode(modes):
+    assert len(warnings("old", modes)) == 1
+    assert not warnings("old")
