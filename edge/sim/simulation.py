@@ -117,6 +117,7 @@ class Simulation:
         self.monitor.on_disk_restored(old)
         self.environment.names[spec.id] = name
         self.nodes[name] = SimDevice(spec=spec, environment=self.environment, on_start=old.on_start)
+        self.nodes[name].starts = old.starts  # or it would draw the same random IDs again
         self.nodes[name].boot()
 
     @property

@@ -71,3 +71,11 @@ def test_the_winner_of_a_split_leaves_only_a_tail_in_its_next_failure() -> None:
 @pytest.mark.long
 def test_a_dead_third_device_notifies_although_it_had_no_copy_and_no_vote() -> None:
     assert not scenario.play_script("three", "death:spare:400", 1).problems
+
+
+@pytest.mark.long
+def test_the_tail_of_a_replacement_notifies_although_its_name_was_used_before() -> None:
+    script = "power:db:50,death:copy:50,power:db:50,power:db:50"
+    result = scenario.play_script("pair", script)
+    assert not result.problems
+    assert result.counts["tails"] == 3
