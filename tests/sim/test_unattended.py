@@ -75,7 +75,7 @@ def test_a_dead_third_device_notifies_although_it_had_no_copy_and_no_vote() -> N
 
 @pytest.mark.long
 def test_the_tail_of_a_replacement_notifies_although_its_name_was_used_before() -> None:
-    script = "power:db:50,death:copy:50,power:db:50,power:db:50"
+    script = "power:db:90,death:copy:50,power:db:90,power:db:90"
     result = scenario.play_script("pair", script)
     assert not result.problems
     assert result.counts["tails"] == 3
