@@ -113,6 +113,12 @@ EXHAUSTIVE_PARTS = {
         integration("rollout_failover"),
         (*ROLLOUTS, "node/failover"),
     ),
+    "transitions-lab": Part(
+        20,
+        "a strict database through renames, canaries and drains with faults, also beside 0.4.0",
+        integration("transitions transitions_upgrade"),
+        (*ROLLOUTS, "node/failover", "node/lease", "hub/placement"),
+    ),
     "placement": Part(
         4,
         "missing labels, refused drains and piled replicas",

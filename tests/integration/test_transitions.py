@@ -1,0 +1,162 @@
+"""A `strict` PostgreSQL through edits and faults at the same time, as outside clients see it."""
+
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.support import labs, postgres_image, writer_log
+from tests.support.labs import Lab, wait
+from tests.support.loaded_database import LoadedDatabase
+from tests.support.replicated_databases import events
+from tests.support.writer_log import TIMEOUT, WriterLog
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+NODES = ("n1", "n2", "n3")
+LEASE = 10
+TIMED_OUT = 7
+REPLICATED = f"""
+volumes = ["data:{postgres_image.DATA}"]
+replicate = {{ every = "10s", failover_after = "{LEASE}s", max_lag = "10m" }}
+"""
+TILL = """
+[workload.till]
+image = "REGISTRY/web:1"
+every = "*"
+"""
+CANARY = """
+[rollout]
+waves = ["role=canary", "100%"]
+healthy_for = "20m"
+progress_deadline = "30m"
+"""
+
+
+def write_manifest(lab: Lab, settings: str, name: str = "db", release: int = 1) -> str:
+    text = f"""name = "shop"
+[workload.{name}]
+image = "REGISTRY/database:{release}"
+ports = ["5432:5432"]
+health = {{ tcp = ":5432", every = "2s", start_period = "2m" }}
+failover = "strict"
+lease = "{LEASE}s"
+{settings}"""
+    return lab.manifest("shop", text)
+
+
+def deploy(lab: Lab, settings: str, name: str = "db") -> None:
+    lab.edgectl("deploy", "--yes", "--timeout=3m", write_manifest(lab, settings, name))
+
+
+def begin_rollout(lab: Lab, canary: str) -> None:
+    """Give one device the release that migrates the data, with a bake time longer than the test."""
+    lab.edgectl("node", "label", canary, "role=canary")
+    manifest = write_manifest(lab, REPLICATED + TILL + CANARY, release=2)
+    lab.edgectl("deploy", "--yes", "--timeout=5s", manifest, code=TIMED_OUT)
+
+
+@contextmanager
+def checked_writers(lab: Lab) -> Iterator[WriterLog]:
+    """Log the writers, and check the log when the block ends."""
+    log = WriterLog(LoadedDatabase(lab, "shop", postgres_image.PORT))
+    try:
+        with log.recording():
+            yield log
+    finally:
+        for command in ("ps", "volumes", "events"):
+            print(lab.edgectl(command, code=None).stdout)
+    assert len(log.last_writes) > 1
+    assert not log.overlaps()
+    assert not log.outdated_programs()
+
+
+def wait_for_replicas(lab: Lab, expected: set[tuple[str, int]]) -> None:
+    """Wait until all devices report, with only these workloads and revisions, all healthy."""
+
+    def is_settled() -> bool:
+        rows = lab.rows_or_none("ps", "shop")
+        return (
+            {(each["workload"], each["revision"]) for each in rows} == expected
+            and all(each["healthy"] for each in rows)
+            and {each["state"] for each in lab.rows_or_none("get", "nodes")} == {"ready"}
+        )
+
+    wait(is_settled, f"{expected} to be healthy", within=TIMEOUT, every=2)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Lab]:
+    with labs.lab(tmp_path, "--nodes", "3") as lab:
+        lab.edgectl("node", "approve", *NODES)
+        writer_log.push_releases(lab)
+        yield lab
+
+
+@pytest.mark.parametrize("has_data", [False, True], ids=["without_uplink", "isolated_with_data"])
+def test_rename_during_a_split_has_one_writer(site: Lab, has_data: bool) -> None:
+    settings = REPLICATED if has_data else ""
+    deploy(site, settings)
+    with checked_writers(site) as log:
+        owner = log.wait_for_write().node
+        if has_data:
+            log.database.standby()
+            site.lab("partition", owner, ",".join({"hub", "broker", *NODES} - {owner}))
+        else:
+            site.lab("partition", owner, "hub,broker")
+            wait(lambda: any(e["kind"] == "silent" for e in events(site)), "a lost link", every=2)
+        deploy(site, settings, name="store")
+        log.wait_for_write(besides=owner if has_data else "")
+        time.sleep(LEASE)
+        site.lab("heal")
+        wait_for_replicas(site, {("store", 2)})
+        time.sleep(LEASE)
+        log.wait_for_write()
+
+
+def test_canary_that_loses_its_device_after_a_migration_keeps_its_revision(site: Lab) -> None:
+    deploy(site, REPLICATED + TILL)
+    with checked_writers(site) as log:
+        canary = log.wait_for_write().node
+        begin_rollout(site, canary)
+        log.wait_for_write(release=2)
+        log.database.standby()
+        site.cut_hub_and_broker()
+        site.lab("kill", canary)
+        successor = log.wait_for_write(besides=canary)
+        assert (successor.program_release, successor.data_release) == (2, 2)
+        site.lab("heal")
+        site.lab("boot", canary)
+        wait_for_replicas(site, {("db", 2), ("till", 1), ("till", 2)})
+        assert log.wait_for_write() == successor
+
+
+def test_drain_loses_nothing_although_each_daemon_restarts(site: Lab) -> None:
+    deploy(site, REPLICATED)
+    with checked_writers(site) as log, ThreadPoolExecutor() as pool:
+        for first in range(3):
+            source = log.wait_for_write().node
+            target = log.database.standby()
+            drain = pool.submit(site.edgectl, "node", "drain", source, "--wait", "--timeout=4m")
+            wait_for_shutdown(log, source)
+            assert not drain.done()
+            machines = [source, target, "hub", *(set(NODES) - {source, target})]
+            for machine in machines[first:] + machines[:first]:
+                site.lab("restart", machine)
+            drain.result()
+            assert not site.containers(source, "shop")
+            log.wait_for_write(besides=source)
+            assert not log.database.missing_rows()
+            site.edgectl("node", "uncordon", source)
+
+
+def wait_for_shutdown(log: WriterLog, node: str) -> None:
+    def is_refused() -> bool:
+        if connected := log.database.connect((node,)):
+            connected[1].close()
+        return connected is None
+
+    wait(is_refused, f"the database on {node} to stop", within=TIMEOUT)
