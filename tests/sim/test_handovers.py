@@ -8,6 +8,7 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.results import runner
 from edge.sim.simulation import Simulation
 from tests.sim import test_commands
 from tests.sim.data_helpers import running
@@ -190,3 +191,16 @@ def test_update_waits_until_a_moved_replica_is_healthy(world) -> None:
     _, moved, updated = world.run_for(15).container_runs
     assert moved.ready_at < moved.ended_at
     assert (updated.node, updated.version, updated.is_running) == (moved.node, 2, True)
+
+
+@pytest.mark.parametrize(("db", "together"), [(SERVICE, True), (PLAIN, False), (REPLICATED, True)])
+def test_drain_during_a_canary_moves_an_added_job(world, db, together) -> None:
+    job = {k: v for k, v in db.items() if k in {"image", "volumes", "failover"}} | {"run": {}}
+    assert deploy(world, {"db": db}, together=together) == ExitCode.OK
+    updated = {"db": db | {"env": {"BUILD": "2"}}, "job": job}
+    canary = {"strategy": "canary", "healthy_for": "5m"}
+    begin_deploy(world, updated, together=together, rollout=canary)
+    world.run_for(10)
+    assert run(world, "node drain n1 --wait --timeout 60s") == ExitCode.OK
+    assert not world.nodes["n1"].daemon.agent.assigned
+    assert not runner.check_safety(world)
