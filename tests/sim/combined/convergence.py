@@ -168,7 +168,7 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
         check = _job_gap if workload.run else _service_gap
         if text := check(facts, workload, own):
             causes = frozenset(find_causes(facts, revision, slot, workload))
-            needed = _with_dependencies(revision, workload)
+            needed = with_dependencies(revision, workload)
             related = frozenset(e.name for each in needed for e in placement_group(revision, each))
             is_outage = not workload.run and not any(e.is_running for e in own)
             yield Gap(slot, f"of revision {revision.version} {text}", causes, related, is_outage)
@@ -202,7 +202,7 @@ def _job_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:
 def find_causes(
     facts: Facts, revision: Deployment, slot: str, workload: Workload
 ) -> Iterator[Cause]:
-    for needed in _with_dependencies(revision, workload):
+    for needed in with_dependencies(revision, workload):
         if is_bad(needed):
             yield Cause.BAD_REVISION
         elif _has_no_attempts_left(facts, revision, needed):
@@ -345,11 +345,11 @@ def _data_causes(
         yield Cause.MOVE_INTERRUPTED
 
 
-def _with_dependencies(revision: Deployment, workload: Workload) -> Iterator[Workload]:
+def with_dependencies(revision: Deployment, workload: Workload) -> Iterator[Workload]:
     yield workload
     for each in revision.workloads:
         if each.name in {*workload.needs, *workload.site_needs}:
-            yield from _with_dependencies(revision, each)
+            yield from with_dependencies(revision, each)
 
 
 def _has_no_attempts_left(facts: Facts, revision: Deployment, job: Workload) -> bool:
@@ -389,6 +389,6 @@ def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> se
         name.partition("@")[2]
         for name, workload in facts.slots(revision)
         if name in wanted and "@" in name
-        if any(each.name == workload_of(slot) for each in _with_dependencies(revision, workload))
+        if any(each.name == workload_of(slot) for each in with_dependencies(revision, workload))
     }
     return reserved | {run.node for name, run in last_runs.items() if name in wanted}

@@ -7,8 +7,11 @@ from collections import Counter
 from collections.abc import Iterator
 
 from edge.documents import Deployment
-from edge.names import deployment_of
+from edge.model import Workload
+from edge.names import deployment_of, workload_of
 from edge.sim.device.runtime import ContainerRun
+from tests.sim.combined.convergence import with_dependencies
+from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, is_bad, is_within_hours
 from tests.sim.combined.succession import is_same_replica
 
@@ -16,8 +19,9 @@ REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
 
 
-def check_deployed(facts: Facts, revision: Deployment, began_at: float) -> Iterator[str]:
+def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
     """Every service has been healthy in this revision, and every run-once job has succeeded."""
+    began_at = process.began_at
     disturbed = facts.disturbed_since(began_at)
     for slot, workload in facts.slots(revision):
         runs = [each for each in facts.runs(revision.name) if each.slot == slot]
@@ -30,6 +34,10 @@ def check_deployed(facts: Facts, revision: Deployment, began_at: float) -> Itera
             is_met = any(map(facts.was_ready, recent))
         if is_met or ("@" in slot and not allowed <= facts.schedulable_devices() - disturbed):
             continue
+        if _may_be_paused(facts, revision, workload, began_at) and (
+            "not verified" in process.output or any(map(facts.was_ready, current))
+        ):
+            continue  # docs/guides/deploy.md#operating-hours
         if workload.site_needs:  # it counts as offline while a dependency is
             sites = {facts.devices[each].site for each in allowed}
             allowed = {name for name, each in facts.devices.items() if each.site in sites}
@@ -38,6 +46,14 @@ def check_deployed(facts: Facts, revision: Deployment, began_at: float) -> Itera
         if not workload.run and _fails_with_both_revisions(facts, revision, runs):
             continue  # `deploy` only warns (docs/guides/rollouts.md)
         yield f"{slot} has not been healthy in revision {revision.version}"
+
+
+def _may_be_paused(facts: Facts, revision: Deployment, workload: Workload, since: float) -> bool:
+    """Return whether a workload or a dependency was outside its hours on some device's clock."""
+    offsets = {0.0, *(each.clock_offset for each in facts.simulation.nodes.values())}
+    times = [at + offset for at in (since, facts.now) for offset in offsets]
+    needed = with_dependencies(revision, workload)
+    return not all(is_within_hours(each, at) for each in needed for at in times)
 
 
 def _fails_with_both_revisions(
@@ -73,6 +89,10 @@ def check_drained(facts: Facts, device: str, began_at: float) -> Iterator[str]:
 def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterator[str]:
     runs = (each for each in facts.runs(deployment_of(slot)) if each.slot == slot)
     has_arrived = any(each.node == device and _ran_since(facts, each, began_at) for each in runs)
+    newest = facts.newest.get(deployment_of(slot))
+    workload = newest and newest.workloads_by_name.get(workload_of(slot))
+    if workload and _may_be_paused(facts, newest, workload, began_at):
+        return
     if not has_arrived and device not in facts.disturbed_since(began_at):
         yield f"{slot} does not run on {device}"
 
@@ -103,7 +123,7 @@ def _must_still_run(facts: Facts, run: ContainerRun) -> bool:
     if newest is None or "@" in run.slot or facts.has_failed(newest):
         return False
     workload = dict(facts.slots(newest)).get(run.slot)
-    return workload is not None and is_within_hours(workload, facts.now)
+    return workload is not None and not _may_be_paused(facts, newest, workload, facts.now)
 
 
 def sole_services(facts: Facts) -> list[ContainerRun]:

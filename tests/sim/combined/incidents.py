@@ -22,6 +22,7 @@ LONG_DURATIONS = ((60.0, 120.0), (120.0, 330.0))
 LONG_FAULT_SHARE = 0.1
 WEIGHTS = {
     "power-cut": 6, "site-power-cut": 1, "crash": 4, "host-fault": 2, "network": 5, "hub-outage": 4,
+    "daemon-restart": 1,
 }  # fmt: skip
 
 
@@ -49,6 +50,9 @@ class Incidents:
             for name, device in devices.items():
                 if device.site == devices[victim].site:
                     self._start("kill", node=name)
+        elif feature == "daemon-restart":
+            seconds = round(rng.uniform(*DURATIONS[0]), 3)
+            self._start("slow-restart", seconds, node=victim, value=seconds)
         elif feature == "hub-outage":
             self._start_hub_outage(victim)
         elif rng.random() < 0.2:

@@ -151,7 +151,7 @@ class Operator:
                 kept = {slot for slot, _ in facts.slots(revision)}
                 yield from effects.check_removed(facts, name, kept, process.began_at)
             if not line.startswith("stop"):
-                yield from effects.check_deployed(facts, revision, process.began_at)
+                yield from effects.check_deployed(facts, revision, process)
 
         return check
 

@@ -22,7 +22,16 @@ from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from node.device.event import Event
-from tests.sim.combined import convergence, diagnosis, edgectl, manifests, site_rules, succession
+from tests.sim.combined import (
+    continuity,
+    convergence,
+    diagnosis,
+    edgectl,
+    leaks,
+    manifests,
+    site_rules,
+    succession,
+)
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.downtime import DowntimeMonitor
 from tests.sim.combined.facts import Facts
@@ -106,6 +115,8 @@ class CombinedRun:
             *self._downtime.violations.values(),
             *self._unexplained,
             *self._regressions.violations,
+            *leaks.find_leaks(facts),
+            *continuity.find_disruptions(facts, self.script.steps),
             *site_rules.find_violations(facts),
         )
         counts = {f"rescues by {name}": count for name, count in self.operator.rescues.items()}

@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 
 from edge.documents import Deployment
-from edge.model import Workload
-from edge.names import deployment_of, workload_of
+from edge.names import workload_of
 from edge.sim.device.runtime import ContainerRun
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, signed_at
@@ -15,23 +14,11 @@ def find_violations(facts: Facts) -> Iterator[str]:
     for run in facts.simulation.container_runs:
         started = f"{run.slot} of revision {run.started_in} on {run.node} at {run.began_at:.1f} s"
         yield from (f"{Rule.WRONG_START}: {started} {e}" for e in _check_start(facts, run))
-        for name in facts.secret_names(deployment_of(run.slot), _workload(facts, run), run.node):
-            if not facts.has_secret_value(run, name, since=0):
-                yield f"{Rule.LEAK}: {started} has another value than that of {name}"
-    for name, copies in facts.secrets.items():
-        target = name.replace("@", "~").partition("~")[2]
-        for device in filter(None, copies):
-            if target not in {"", device, facts.devices[device].site}:
-                yield f"{Rule.LEAK}: {name} was sealed for {device}"
-
-
-def _workload(facts: Facts, run: ContainerRun) -> Workload:
-    return facts.revision(run).workloads_by_name[workload_of(run.slot)]
 
 
 def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
     revision = facts.revision(run)
-    workload = _workload(facts, run)
+    workload = revision.workloads_by_name[workload_of(run.slot)]
     if facts.workload(run).env != facts.environment(workload, run.node):
         yield f"has the wrong values: {facts.workload(run).env}"
     later = [
