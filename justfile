@@ -136,6 +136,11 @@ sim-addresses SEEDS="300" *ARGS:
 sim-combined SEEDS="300" *ARGS:
     python -m tests.sim.campaign combined --seeds {{ SEEDS }} {{ ARGS }}
 
+# Simulate each change with each fault at each of its steps: `./dev sim-transitions rename/broker`
+[positional-arguments]
+sim-transitions *ARGS:
+    python -m tests.sim.enumeration "$@"
+
 # Simulate sites that nobody repairs, with 15 events for each seed: `./dev sim-unattended 200`
 sim-unattended SEEDS="60" *ARGS:
     python -m tests.sim.campaign unattended --seeds {{ SEEDS }} {{ ARGS }}

@@ -87,8 +87,14 @@ EXHAUSTIVE_PARTS = {
     "sim-combined": Part(
         25,
         "simulated manifests, commands and faults together",
-        ("sim-combined 800",),
+        ("sim-combined 600",),
         (*FAILOVER, "node/desired", "node/rollout", "hub/placement", "hub/rollouts", "edge/health"),
+    ),
+    "sim-transitions": Part(
+        20,
+        "each simulated change with each fault at each step, and mutations of the invariants",
+        ("sim-transitions", "unit-long tests/sim/test_invariant_mutations.py"),
+        (*FAILOVER, *REPLICATION, "node/desired", "node/rollout", "hub/placement", "hub/rollouts"),
     ),
     "sim-unattended": Part(
         20,

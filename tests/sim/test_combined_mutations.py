@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from edge.ctl.waiting.drain import Drain
 from edge.ctl.waiting.operation import Progress
 from hub.rollouts import health_reports
-from node.failover.state_machine import FailoverStateMachine
 from node.replication.regrouping import Grouping
 from node.rollout import limits, revision_choice
 from tests.sim.combined import scenario, script
@@ -51,16 +50,11 @@ def edit_loses_volume_history(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Grouping, "_follow", lambda *_: None)
 
 
-def takeovers_are_disabled(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(FailoverStateMachine, "_is_orphan", lambda *_: False)
-
-
 SCRIPTS: dict[Mutation, str] = {
     standby_lacks_health_reports: "standby-lacks-health-reports",
     takeover_starts_failed_revision: "takeover-starts-failed-revision",
     cancelled_drain_succeeds: "cancelled-drain-succeeds",
     edit_loses_volume_history: "edit-loses-volume-history",
-    takeovers_are_disabled: "standby-lacks-health-reports",
 }
 
 

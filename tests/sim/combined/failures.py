@@ -46,8 +46,7 @@ class Limit(StrEnum):
     BOOT_WAIT = "the site has booted with a device missing (concepts/failover.md#available-mode)"
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
     MOVING = "a move needs both devices and the hub (concepts/failover.md#strict-mode)"
-    NO_HUB = "an update waits for the hub (guides/rollouts.md#rollouts-during-a-hub-outage)"
-    DEPENDENCY = "a dependency is not ready (reference/manifest.md)"
+    DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
 
 
 def rule_of(problem: str) -> str:

@@ -1,0 +1,53 @@
+"""Scripts repeat a run, shrink to what a failure needs, and keep past faults from returning."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim.combined import minimiser, scenario, script, seeds
+from tests.sim.combined.convergence import Cause
+from tests.sim.combined.failures import Limit
+from tests.sim.combined.script import Command, Fault, Script
+from tests.sim.enumeration.cases import FLEET
+from tests.sim.enumeration.transitions import DATABASE, OLD, ROLLING, STRICT, WEB, deploy
+
+ROOT = Path(__file__).parents[2]
+
+
+def test_each_exemption_names_a_section_of_the_manual() -> None:
+    for exemption in (*Limit, *Cause):
+        page, anchor = re.search(r"\((\S+\.md)#?(\S*)\)$", exemption).groups()
+        headings = re.findall(r"^#+ (.*)", (ROOT / "docs" / page).read_text(), re.MULTILINE)
+        assert anchor in {"", *(each.lower().replace(" ", "-") for each in headings)}, exemption
+
+
+def test_minimiser_keeps_only_what_the_failure_needs() -> None:
+    cut = Fault(at=9.0, kind="kill", node="n1")
+
+    def fails(candidate: Script) -> bool:
+        tables = (e.manifest["workload"] for e in candidate.steps if isinstance(e, Command))
+        return cut in candidate.steps and any("failover" in e.get("db", ()) for e in tables)
+
+    steps = (deploy(ROLLING, db=DATABASE, web=WEB), Fault(kind="wipe"), cut, deploy(db=OLD))
+    shortest = minimiser.minimise(replace(FLEET, steps=steps), fails, minimiser.MAX_REPLAYS)
+    assert shortest.steps == (deploy(db=OLD | STRICT), cut)
+
+
+@pytest.mark.long
+def test_saved_script_repeats_its_seed(tmp_path) -> None:
+    drawn = seeds.play(8000003)
+    script.save(drawn.script, tmp_path / "script.jsonl")
+    assert scenario.play(script.load(tmp_path / "script.jsonl")).lines == drawn.lines
+
+
+@pytest.mark.long
+def test_enumeration_resumes_from_its_results(tmp_path) -> None:
+    results = tmp_path / "results.jsonl"
+    command = [sys.executable, "-m", "tests.sim.enumeration", "--results", results]
+    for steps, total in (("0", 1), ("[01]", 2)):
+        subprocess.run([*command, f"stop/power-owner/{steps}"], cwd=ROOT, check=True)
+        assert len(results.read_bytes().splitlines()) == total
