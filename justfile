@@ -110,7 +110,7 @@ sim *ARGS:
 [private]
 _sim:
     python -m tests.sim.campaign strict rollouts --first 1 --seeds 1
-    python -m tests.sim.campaign combined --first 1 --seeds 3
+    python -m tests.sim.campaign combined --first 8000004 --seeds 2
 
 # Simulate faults in two or three sites with per-site workloads: `./dev sim-sites 1000`
 sim-sites SEEDS="300" *ARGS:

@@ -59,9 +59,9 @@ SCRIPTS: dict[Mutation, str] = {
 
 
 @pytest.mark.long
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize(("mutate", "name"), SCRIPTS.items())
-def test_campaign_finds_a_past_fault(mutate: Mutation, name: str) -> None:
-    with pytest.MonkeyPatch.context() as patch:
-        mutate(patch)
-        assert scenario.play(script.load_stored(name)).problems
-    assert not scenario.play(script.load_stored(name)).problems
+def test_campaign_finds_a_past_fault(monkeypatch, mutate: Mutation, name: str) -> None:
+    """`test_stored_script_passes` plays the same script without the fault."""
+    mutate(monkeypatch)
+    assert scenario.play(script.load_stored(name)).problems

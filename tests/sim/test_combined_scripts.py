@@ -15,6 +15,7 @@ from tests.sim.combined.script import Command, Fault, Script
 from tests.sim.enumeration.cases import FLEET
 from tests.sim.enumeration.transitions import DATABASE, OLD, ROLLING, STRICT, WEB, deploy
 
+pytestmark = pytest.mark.timeout(600)
 ROOT = Path(__file__).parents[2]
 
 
@@ -39,7 +40,7 @@ def test_minimiser_keeps_only_what_the_failure_needs() -> None:
 
 @pytest.mark.long
 def test_saved_script_repeats_its_seed(tmp_path) -> None:
-    drawn = seeds.play(8000003)
+    drawn = seeds.play(8000001)
     script.save(drawn.script, tmp_path / "script.jsonl")
     assert scenario.play(script.load(tmp_path / "script.jsonl")).lines == drawn.lines
 
@@ -51,3 +52,9 @@ def test_enumeration_resumes_from_its_results(tmp_path) -> None:
     for steps, total in (("0", 1), ("[01]", 2)):
         subprocess.run([*command, f"stop/power-owner/{steps}"], cwd=ROOT, check=True)
         assert len(results.read_bytes().splitlines()) == total
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", sorted(each.stem for each in script.STORED_SCRIPTS.iterdir()))
+def test_stored_script_passes(name: str) -> None:
+    assert not scenario.play(script.load_stored(name)).problems

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import documents, envelope, sealing
+from edge.ctl.waiting.receipts import Receipts
 from edge.sim import fleet, network
 from edge.sim.device.disk import SimDisk
 from edge.sim.device.volumes import SimStorage
@@ -23,12 +24,14 @@ from node.reconcile import holds
 from node.reconcile.core import ReconcilerCore
 from node.replication import constraints, divergence
 from node.replication.models import VolumeSpec
+from node.rollout import revision_choice
 from tests.sim import data_helpers
 from tests.sim.combined import scenario
 from tests.sim.combined.failures import Rule
-from tests.sim.combined.script import Fault, Step, Wait
+from tests.sim.combined.script import Command, Fault, Step, Wait
 from tests.sim.enumeration import cases
 from tests.sim.enumeration.transitions import (
+    CANARY,
     DATA,
     DATABASE,
     NEW,
@@ -40,7 +43,7 @@ from tests.sim.enumeration.transitions import (
     set_secret,
 )
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 POWER_CUT = Fault(at=25.0, kind="kill", node="n1", seconds=12.0, awaits_recovery=True)
 SPLIT = Fault(
     at=25.0,
@@ -124,7 +127,7 @@ def test_secrets_stay_in_memory(mutate, assert_caught) -> None:
 
 
 def test_containers_survive_a_daemon_restart(mutate, assert_caught) -> None:
-    mutate(restarts, "grace_period", lambda *_: 0.0)
+    mutate(restarts, "grace_period", lambda *_: 1)
     restart = Fault(at=25.0, kind="slow-restart", node="n1", seconds=8.0, value=8.0)
     assert_caught(Rule.DISRUPTION, deploy(db=OLD | STRICT), restart)
 
@@ -151,7 +154,7 @@ def test_strict_replica_needs_a_majority(mutate, assert_caught) -> None:
 
 def test_replica_starts_only_with_the_original(mutate, assert_caught) -> None:
     mutate(holds, "_start_holds", lambda *_: ())
-    mutate(constraints, "limit_failover", lambda _, decided, inputs: (inputs, frozenset()))
+    mutate(constraints, "limit_failover", lambda _, _units, inputs: (inputs, frozenset()))
     patient = OLD | VOLUME | {"replicate": {"every": "10s", "failover_after": "10s"}}
     assert_caught(f"{Rule.SAFETY}: empty-start", deploy(db=patient), POWER_CUT)
 
@@ -170,3 +173,23 @@ def test_data_is_overwritten_only_by_its_descendant(mutate, assert_caught) -> No
 def test_diverged_data_is_kept(mutate, assert_caught) -> None:
     mutate(SimStorage, "set_aside", lambda *_: None)
     assert_caught(f"{Rule.SAFETY}: destroyed", deploy(db=OLD | DATA), SPLIT)
+
+
+def test_successor_waits_for_its_predecessor(mutate, assert_caught) -> None:
+    mutate(protocol.Voter, "_excluding_replica", lambda *_: "")
+    hang = Fault(at=25.0, kind="pause", node="n1", seconds=12.0)
+    assert_caught(Rule.TWO_COPIES, deploy(db=OLD | STRICT), hang, deploy(store=OLD | STRICT))
+
+
+def test_takeover_keeps_the_revision(mutate, assert_caught) -> None:
+    mutate(revision_choice, "recorded_revision", lambda *_: 0)
+    mutate(revision_choice, "data_revision", lambda *_: 0)
+    canary = {"rollout": CANARY["rollout"] | {"healthy_for": "30s"}}
+    update = replace(deploy(canary, db=NEW | DATA), at=15.0)
+    assert_caught(Rule.OLD_REVISION, deploy(db=OLD | DATA), update, replace(POWER_CUT, at=42.0))
+
+
+def test_move_needs_a_receipt(mutate, assert_caught) -> None:
+    mutate(Receipts, "missing", lambda *_: iter(()))
+    move = Command(at=POWER_CUT.at, line="move shop/db.1 --to n2 --timeout 60s")
+    assert_caught(Rule.FALSE_SUCCESS, deploy(db=OLD | DATA), move, POWER_CUT)

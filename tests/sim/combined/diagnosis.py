@@ -16,6 +16,7 @@ KINDS_BY_CAUSE = {
         Kind.REPLICA_FAILING,
         Kind.REPLICA_UNHEALTHY,
         Kind.CRASH_LOOP,
+        Kind.VERIFICATION_FAILED,
         Kind.JOB_FAILED,
     },
     Cause.NO_DEVICE: {Kind.REPLICA_UNSCHEDULABLE, Kind.NO_MATCHING_DEVICE},
@@ -30,6 +31,7 @@ KINDS_BY_CAUSE = {
         Kind.ROLLOUT_STALLED,
         Kind.ROLLOUT_FAILED,
         Kind.ROLLOUT_INCOMPLETE,
+        Kind.ROLLBACK_INCOMPLETE,
     },
 }
 

@@ -48,6 +48,16 @@ def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iter
         yield f"{slot} has not been healthy in revision {revision.version}"
 
 
+def check_exclusive(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
+    """The output says so if a ``strict`` replica still has a container without a lease."""
+    if "not yet exclusive" in process.output.lower():
+        return
+    strict = {slot for slot, each in facts.slots(revision) if each.failover == "strict"}
+    for run in facts.running():
+        if run.slot in strict and not run.is_strict and run.started_in < revision.version:
+            yield f"{run.slot} runs on {run.node} without a lease"
+
+
 def _may_be_paused(facts: Facts, revision: Deployment, workload: Workload, since: float) -> bool:
     """Return whether a workload or a dependency was outside its hours on some device's clock."""
     offsets = {0.0, *(each.clock_offset for each in facts.simulation.nodes.values())}
@@ -104,7 +114,9 @@ def check_handed_over(facts: Facts, sources: list[ContainerRun]) -> Iterator[str
         runs = facts.runs(deployment_of(source.slot))
         same = [e for e in runs if is_same_replica(facts, source, e.slot, facts.workload(e))]
         later = [e for e in same if e.node != source.node and e.began_at > source.began_at]
-        rows = {row for row, write in enumerate(simulation.oracle.writes) if write.run is source}
+        local = [e for e in same if e.node == source.node and e.began_at >= source.began_at]
+        writes = enumerate(simulation.oracle.writes)
+        rows = {row for row, write in writes if any(write.run is each for each in local)}
         if running := [each for each in later if each.is_running]:
             if not any(_has_rows(facts, each, rows) for each in running):
                 yield f"{source.slot} runs on {running[0].node} without data from {source.node}"
