@@ -45,6 +45,7 @@ class SignedHealthReport(Struct, frozen=True, kw_only=True):
 
     device: str
     node: str
+    """The name for which the report counts: that of its device, or of a lost canary."""
     member: str
     """Digest of the reporting device's enrolment record."""
     report: CachedDocument
@@ -286,7 +287,7 @@ def _wave_proofs(
 
     There may be too few if an operator started the wave with `edgectl rollout promote`.
     """
-    selected = _still_valid(sources, before)
+    selected = _with_moved_canary(sources, state, _still_valid(sources, before), wave)
     name = state.scope.deployment
     rollout = state.spec.rollout
     for schema in schemas.supported_schemas():
@@ -300,6 +301,24 @@ def _wave_proofs(
         more = _current_proofs(sources, (node for node in chosen if node not in included))
         selected += more[: evidence.PROOFS_MAX - len(readable)]
     return selected
+
+
+def _with_moved_canary(
+    sources: HealthReportSources,
+    state: RolloutState,
+    selected: tuple[SignedHealthReport, ...],
+    wave: int,
+) -> tuple[SignedHealthReport, ...]:
+    """Add the report of a canary that has moved, or drop it if a device would not accept it."""
+    if state.scope.has_older_devices:
+        return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)
+    if selected:
+        return selected
+    for unit in state.scope.units:
+        if unit.reports_for and unit.proved and state.has_enough_proof(wave, [unit.reports_for]):
+            proofs = _current_proofs(sources, [unit.node])
+            return tuple(replace(each, node=unit.reports_for) for each in proofs)
+    return ()
 
 
 def _readable_results(
@@ -321,7 +340,8 @@ def _still_valid(
 def _is_valid(ledger: Ledger, proof: SignedHealthReport) -> bool:
     enrolled = ledger.members.get(proof.device)
     is_same = enrolled is not None and enrolled.digest == proof.member
-    return is_same and not ledger.is_revoked(proof.device)
+    named = ledger.names.get(proof.node, proof.device)
+    return is_same and not (ledger.is_revoked(proof.device) or ledger.is_revoked(named))
 
 
 def _current_proofs(
@@ -390,9 +410,11 @@ def _documents(
     """
     ledger = sources.ledger
     cache = sources.cache
-    known = (each for each in proofs if each.device in ledger.members)
+    known = [each for each in proofs if each.device in ledger.members]
     reports = {(e.device, e.report.counter, e.report.digest): e.report for e in known}
     signer_ids = dict.fromkeys(device for device, _, _ in sorted(reports))
+    named = (ledger.member_named(each.node) for each in known)  # shows a lost canary's site
+    signer_ids |= dict.fromkeys(each.member.device for each in named if each)
     vouchers = sorted({ledger.members[each].member.voucher for each in signer_ids})
     streams = [f"voucher/{each}" for each in vouchers]
     streams += [f"member/{each}" for each in signer_ids]

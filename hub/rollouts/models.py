@@ -36,6 +36,10 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     node: str
     site: str = ""
     wave: int = 0
+    has_moved: bool = False
+    """Whether it has come to its device by a failover or a move."""
+    reports_for: str = ""
+    """The lost device of the first wave for which this replica's result counts."""
     needs: tuple[str, ...] = ()
     """The replicas on the same device or site that this one depends on, even indirectly."""
     missing_need: str = ""
@@ -106,6 +110,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
+    has_older_devices: bool = False
+    """Whether the first wave is lost, and a device would not accept `reports_for`."""
     has_spare_canary: bool = False
     """Whether the first wave names a second device, for releases while the first is down."""
     awaits_reconnects: bool = False

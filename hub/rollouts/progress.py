@@ -208,7 +208,9 @@ def _current_wave(inputs: RolloutInput) -> int:
     limit = min(frontier, last)
     if wave >= limit:
         return wave
-    results = health_results_by_device(_conclusive_units(inputs))
+    units = _conclusive_units(inputs)
+    moved = (Seen(node=e.reports_for, proved=e.proved) for e in units if e.reports_for)
+    results = (*health_results_by_device(units), *moved)
     while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break

@@ -24,6 +24,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, kept_revisions, moves
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
+from hub.rollouts.moved_canaries import with_moved_canaries
 from hub.rollouts.needs import with_dependencies
 
 ReplicaOnDevice = tuple[str, str]
@@ -151,6 +152,7 @@ def collect_rollout_replicas(
         control=control if control and control.target == newest.version else None,
         is_aborted=spec.aborted == newest.version,
     )
+    scope = with_moved_canaries(scope, newest, snapshot.statuses)
     return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
 
 
@@ -207,6 +209,7 @@ def _unit(
         node=name,
         site=device.site,
         wave=wave,
+        has_moved=source == name and place is not None and place.term > 1 and "@" not in slot,
         running=running,
         assigned=assigned,
         state=status.state if status else "",

@@ -124,7 +124,9 @@ class Agent:
             self._clear_cache()
             return any(map(self.receiver.pending_stops.is_stopped, self.assigned.values()))
         received, has_new = result
-        has_reports = self.rollouts.proofs.add_reports(received.evidence, self.ledger.deployments)
+        has_reports = self.rollouts.proofs.add_reports(
+            received.evidence, self.ledger.deployments, sites=received.sites
+        )
         before = self.upgrade_reports
         self.upgrade_reports = waves.select_proofs(
             (*before, *received.evidence), self.ledger.upgrade

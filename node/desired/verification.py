@@ -13,7 +13,7 @@ target. It is then saved to disk, but does not replace the newest revision.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from msgspec import Struct, field
@@ -40,6 +40,8 @@ class VerifiedDocuments(Struct, frozen=True, kw_only=True):
     """Older revisions needed for rollback; they are stored but do not replace the newest."""
     evidence: tuple[Report, ...] = ()
     """Other devices' signed status reports, which show a rollout's health; never stored."""
+    sites: Mapping[str, str] = {}
+    """The signed site of each device whose enrolment record came with those reports, by name."""
 
 
 class DocumentVerifier(Struct, kw_only=True):
@@ -84,7 +86,14 @@ class DocumentVerifier(Struct, kw_only=True):
             known=tuple(each for each in known if not isinstance(each.document, transient)),
             refused=refused,
             evidence=tuple(e.document for e in accepted if isinstance(e.document, Report)),
+            sites=self._signed_sites([e.document for e in accepted + known]) if transient else {},
         )
+
+    def _signed_sites(self, verified: list[Document]) -> dict[str, str]:
+        """Return the enrolled devices' sites. At other sites, only their join tokens are known."""
+        tokens = {each.id: each.site for each in verified if isinstance(each, Voucher)}
+        members = (each for each in verified if isinstance(each, Member))
+        return {e.name: self.ledger.site_of(e.device) or tokens.get(e.voucher, "") for e in members}
 
     def count_rejection(self, refused: Refused) -> None:
         """Count a rejected document or replica assignment in this device's statistics."""

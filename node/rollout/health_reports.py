@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 
 from edge.documents import Deployment, Report
-from edge.trust import evidence
+from edge.trust import evidence, moved_canaries
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
 
 MAX_TRACKED_DEPLOYMENTS = 64
@@ -38,10 +38,12 @@ class PeerHealthReports(Struct):
         reports: Iterable[Report],
         deployments: Mapping[str, Deployment],
         max_devices: int = MAX_TRACKED_DEVICES,
+        sites: Mapping[str, str] | None = None,
     ) -> bool:
         """Record other devices' verified health reports; return whether they held anything new.
 
-        ``deployments`` are the newest stored revisions, by name.
+        ``deployments`` are the newest stored revisions, by name. With the signed ``sites``,
+        a canary that has moved reports for its former device.
         """
         tracked = [each for each in deployments.values() if each.rollout and each.fallback]
         keys = {(deployment.name, deployment.version) for deployment in tracked}
@@ -49,8 +51,7 @@ class PeerHealthReports(Struct):
         is_new = False
         for report in reports:
             for deployment in tracked:
-                result = evidence.seen(report, deployment.name, deployment.version)
-                if result is not None:
+                for result in _results(report, deployment, sites or {}):
                     is_new |= self._record(
                         (deployment.name, deployment.version), result, max_devices
                     )
@@ -75,3 +76,14 @@ class PeerHealthReports(Struct):
             return False
         by_node[result.node] = result
         return True
+
+
+def _results(report: Report, deployment: Deployment, sites: Mapping[str, str]) -> Iterable[Seen]:
+    result = evidence.seen(report, deployment.name, deployment.version)
+    if result is None:
+        return
+    yield result
+    if result.proved and moved_canaries.has_passed_after_move(report, deployment):
+        canaries = moved_canaries.canaries_by_site(deployment, sites)
+        if canary := canaries.get(sites.get(report.node, "")):
+            yield Seen(node=canary, proved=True)

@@ -122,7 +122,12 @@ class RolloutManager(Struct, kw_only=True):
 
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
+        moved_here: dict[str, int] = {}
+        for place in (each for each in self._ledger.assigned_replicas if each.term > 1):
+            passed = self.bake.state.proved.get(place.slot, 0)
+            moved_here[place.deployment] = max(passed, moved_here.get(place.deployment, 0))
         return RolloutGates(
+            moved_here=moved_here,
             site=self._site,
             proofs=self.proofs,
             controls=self._ledger.controls,

@@ -6,7 +6,7 @@ Rules (docs/adr/0011-rollouts.md):
 - The newest revision is allowed if it has no rollout settings or no rollback target. Otherwise this
   device's rollout wave must be open: it is the first wave, the revision passed in the previous
   wave, or an operator promoted it that far. A running replica also waits for the maintenance
-  window.
+  window. `edge.trust.moved_canaries` has the rules for a canary that has left its device.
 - The newest revision is refused after it failed on this device or was aborted. Under an offline
   bundle, a failure on any device is enough.
 - The rollback target is allowed. If the replica runs the newest revision, that one must first have
@@ -26,7 +26,7 @@ from edge.rollout import windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import spread_key, wave_of
 from edge.text_utils import pluralise
-from edge.trust import evidence
+from edge.trust import evidence, moved_canaries
 from node.rollout.health_reports import PeerHealthReports
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
@@ -47,6 +47,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     """(Replica ID, revision) of each update that this device has already accepted."""
     failed_slots: frozenset[tuple[str, int]] = frozenset()
     """(Replica ID, revision) of each update that failed on this device."""
+    moved_here: Mapping[str, int] = field(default_factory=dict)
+    """Deployment → the newest revision that has passed for a replica that moved here, or 0."""
     is_ahead: bool = False
     """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
     is_catching_up: bool = False
@@ -159,6 +161,9 @@ def _halt_reason(newest: Deployment, gates: RolloutGates) -> str:
 def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str) -> str:
     wave = wave_of(newest.name, rollout, node, gates.site)
     if wave == 0:
+        return ""
+    passed = gates.moved_here.get(newest.name)
+    if passed == newest.version or (passed is not None and moved_canaries.is_single_unit(newest)):
         return ""
     control = gates.controls.get(newest.name)
     if control is not None and control.target == newest.version and control.wave >= wave:

@@ -125,6 +125,8 @@ def test_a_failed_over_canary_keeps_its_revision() -> None:
     shop.world.nodes[holder].cut_power()
     shop.until(lambda: any(each.proved and each.node != holder for each in shop.units()))
     assert (shop.count(1), shop.count(2)) == (1, 1)
+    shop.until(lambda: shop.phase() == "done")
+    assert (shop.count(1), shop.count(2)) == (0, 2)
 
 
 @pytest.mark.long

@@ -1,5 +1,9 @@
 """Other devices' health reports about a revision."""
 
+import pytest
+
+from edge.rollout.shapes import Wave
+from edge.trust import evidence
 from node.rollout import health_reports
 from node.rollout.health_reports import PeerHealthReports
 from tests.support import builders as a
@@ -49,3 +53,27 @@ def test_memory_is_bounded():
     slots = tuple(a.status(f"{name}/{name}.1", 2, proved=True) for name in names)
     assert proofs.add_reports([a.report(N2, replicas=slots)], deployments)
     assert len(proofs.results) == health_reports.MAX_TRACKED_DEPLOYMENTS
+
+
+@pytest.mark.parametrize(
+    ("site", "status", "canaries", "opens"),
+    [
+        ("a", {}, ("n1",), True),
+        ("b", {}, ("n1",), False),
+        ("", {}, ("n1",), False),
+        ("a", {"term": 1}, ("n1",), False),
+        ("a", {"proved": False}, ("n1",), False),
+        ("a", {}, ("n1", "n4", "n5"), False),
+    ],
+)
+def test_moved_canary_opens_only_wave_two_from_its_own_site(site, status, canaries, opens):
+    rollout = a.rollout(waves=(Wave(nodes=canaries), Wave(nodes=("n3",)), Wave(share=10_000)))
+    staged = {"web": a.deployment(version=2, rollout=rollout, fallback=1)}
+    moved = a.status("web/web.1", 2, **{"proved": True, "term": 2, **status})
+    proofs = PeerHealthReports()
+    for canary in canaries:  # the hub chooses which enrolment records it sends
+        sites = {canary: "a", "n2": site}
+        proofs.add_reports([a.report(N2, replicas=(moved,))], staged, sites=sites)
+    results = proofs.results_for_revision("web", 2)
+    assert evidence.is_enough("web", rollout, 1, results) == opens
+    assert not evidence.is_enough("web", rollout, 2, results)

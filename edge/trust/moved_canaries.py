@@ -1,0 +1,37 @@
+"""Lets a rollout continue after its canary has failed over or moved to a device of a later wave.
+
+- A pass of a moved replica counts as the report of a first-wave device at the same site, if one
+  report is all that the second wave needs. So a device has always tested the revision, and the
+  signed sites limit which one.
+- A deployment with a single replica or group is its own canary wherever it has moved, because no
+  other replica waits for its result.
+"""
+
+from collections.abc import Mapping
+
+from edge.documents import Deployment, Report
+from edge.rollout.waves import finder
+from edge.trust import evidence
+
+
+def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[str, str]:
+    """Return the device that a moved replica reports for at each site; ``sites`` is by device."""
+    rollout = deployment.rollout
+    if rollout is None or not rollout.waves[1:] or evidence.needed(deployment.name, rollout, 1) > 1:
+        return {}
+    wave_of = finder(deployment.name, rollout)
+    return {site: node for node, site in sorted(sites.items()) if site and wave_of(node) == 0}
+
+
+def has_passed_after_move(report: Report, deployment: Deployment) -> bool:
+    revision = (deployment.name, deployment.version)
+    moved = (each for each in report.replicas if each.term > 1 and "@" not in each.slot)
+    return any(each.proved and (each.deployment, each.version) == revision for each in moved)
+
+
+def is_single_unit(deployment: Deployment) -> bool:
+    """Return whether all replicas of a revision always run on one device."""
+    workloads = deployment.workloads
+    if any(each.every or each.scale or each.replicas > 1 for each in workloads):
+        return False
+    return deployment.together or sum(each.replicas for each in workloads) == 1

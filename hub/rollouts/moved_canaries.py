@@ -1,0 +1,41 @@
+"""Puts a canary that has left its device back into the first wave.
+
+The devices check this themselves (`edge.trust.moved_canaries`), so all must have that rule.
+"""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from edge import site_features
+from edge.documents import Deployment
+from edge.names import NodeName
+from edge.trust import moved_canaries
+from hub.fleet.devices import DeviceStatus
+from hub.rollouts.models import RolloutReplica, RolloutScope
+
+
+def with_moved_canaries(
+    scope: RolloutScope, newest: Deployment, statuses: Mapping[NodeName, DeviceStatus]
+) -> RolloutScope:
+    """Return the scope with the moved replicas that test the revision for a lost canary."""
+    units = scope.units
+    if any(unit.wave == 0 and (unit.online or unit.proved) for unit in units):
+        return scope
+    features = (statuses[NodeName(unit.node)].features for unit in units)
+    if not site_features.are_transitions_supported(features):
+        return replace(scope, has_older_devices=True)
+    hosts = {unit.node for unit in units if unit.has_moved}
+    if not hosts:
+        return scope
+    sites: dict[str, str] = {e.name: e.site for e in statuses.values() if not e.is_revoked}
+    canaries = moved_canaries.canaries_by_site(newest, sites)
+    is_single = moved_canaries.is_single_unit(newest)
+
+    def place_in_wave(unit: RolloutReplica) -> RolloutReplica:
+        is_testing = unit.has_moved and unit.running == scope.version
+        canary = canaries.get(unit.site, "") if is_testing else ""
+        is_canary = canary or (is_single and unit.node in hosts)
+        return replace(unit, wave=0, reports_for=canary) if is_canary else unit
+
+    return replace(scope, units=tuple(map(place_in_wave, units)))

@@ -1,0 +1,64 @@
+"""A rollout ends by itself although its canary's device stays dead."""
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from tests.sim import test_commands
+from tests.sim.test_canaries import deploy_with_key, release
+from tests.sim.test_commands import SERVICE, deploy, run
+from tests.sim.test_rollout_obstacles import CANARY, canary_of, running
+from tests.sim.test_site_rollout_edits import deploy as begin_deploy
+from tests.sim.test_unverified_replicas import NEW
+
+pytestmark = pytest.mark.long
+world = test_commands.world
+SLOW = CANARY | {"healthy_for": "15s", "progress_deadline": "60s", "max_unavailable": "100%"}
+WATCH = "rollout watch shop --timeout 120s"
+
+
+def lose_canary_during_update(world, workloads, workload: str, **settings) -> None:
+    assert deploy(world, workloads, **settings) == ExitCode.OK
+    update = {name: each | NEW for name, each in workloads.items()}
+    begin_deploy(world.run_for(15), update, {"rollout": SLOW} | settings, "--timeout 1s")
+    for _ in range(100):
+        if 2 in running(world.run_for(0.2), workload):
+            break
+    canary_of(world.run_for(0.4)).cut_power()
+
+
+@pytest.mark.parametrize(
+    ("world", "placement", "count"),
+    [({"a": 3}, {"replicas": 3}, 3), ({"a": 3, "b": 3}, {"every": "site"}, 2)],
+    indirect=["world"],
+)
+def test_pass_on_the_standby_opens_the_next_wave(world, placement, count) -> None:
+    lose_canary_during_update(world, {"web": SERVICE | placement}, "web")
+    assert running(world.run_for(12), "web").count(2) == 1
+    assert run(world, WATCH) == ExitCode.OK
+    assert running(world, "web") == [2] * count
+
+
+def test_failure_on_the_standby_rolls_back(world) -> None:
+    lose_canary_during_update(world, {"web": SERVICE | {"replicas": 3}}, "web")
+    for device in world.nodes.values():
+        device.containers.find_fault = lambda run: "crash" if run.version == 2 else ""
+    assert run(world, WATCH) == ExitCode.ROLLOUT_FAILED
+    assert running(world.run_for(10), "web") == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("retries", "phase", "revision"), [(1, "done", 2), (0, "failed", 1)])
+def test_rollout_ends_after_an_interrupted_job(world, retries, phase, revision) -> None:
+    strict = {"failover": "strict"}
+    job = {"image": SERVICE["image"], "run": {"retries": retries}} | strict
+    group = {"migrate": job, "web": SERVICE | strict | {"needs": ["migrate"]}}
+    lose_canary_during_update(world, group, "migrate", together=True)
+    run(world, WATCH)
+    assert world.hub.state.rollout_records["shop"].memory.phase == phase
+    assert running(world.run_for(20), "web") == [revision]
+
+
+def test_only_replica_is_the_canary_after_a_failover(world) -> None:
+    deploy_with_key(world, SERVICE)
+    canary_of(world.run_for(15)).cut_power()
+    assert release(world.run_for(10)) == ExitCode.OK
+    assert running(world, "web") == [2]
