@@ -549,23 +549,22 @@ def _leases_to_outlast(
             specs += [_stored_spec(desired, slot, version) for version in versions]
         if strict := [each[1].lease for each in specs if each and each[1].failover == "strict"]:
             leases[slot] = max(strict)
-    if spec := _spec_to_run(desired, slot):
-        for former, (_, old) in successors.numbered_predecessors(
-            slot, spec, desired.history
-        ).items():
-            holder = current.statuses.get(owners[former].node) if former in owners else None
-            if holder and holder.site != current.statuses[node].site:
-                leases[former] = old.lease
+    spec = _spec_for(desired, slot)
+    if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
+        return leases
+    predecessors = successors.stored_predecessors(slot, spec, desired.history)
+    if slot not in owners:
+        devices = (each for each in current.statuses.values() if each.site in current.voters)
+        predecessors |= successors.pruned_predecessors(slot, spec, desired.history, devices)
+    for former in sorted(predecessors.keys() & owners.keys()):
+        holder = current.statuses.get(owners[former].node)
+        if holder and holder.site != current.statuses[node].site:
+            leases[former] = predecessors[former]
     return leases
 
 
 def _stored_spec(desired: DesiredPlacement, slot: Slot, version: int) -> moves.WorkloadSpec | None:
     return replica_spec(slot, 0, {}, desired.history.deployment(deployment_of(slot), version))
-
-
-def _spec_to_run(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
-    """Unlike `_spec_for`, return the settings of an old revision that a rollout has yet to end."""
-    return _stored_spec(desired, slot, desired.versions.get(slot, 0)) or _spec_for(desired, slot)
 
 
 def _drop_predecessors(
@@ -590,7 +589,7 @@ def _drop_predecessors(
         )
         for slot, node in places.items()
         if "@" not in slot and deployment_of(slot) in desired.previous
-        if (spec := _spec_to_run(desired, slot)) and spec[1].failover == "strict"
+        if (spec := _spec_for(desired, slot)) and spec[1].failover == "strict"
     )
     return {slot: node for slot, node in places.items() if slot not in replaced}
 

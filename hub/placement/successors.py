@@ -4,7 +4,7 @@ The hub removes a predecessor in the decision that assigns its successor, and th
 order the two. A predecessor at another site is fenced like a replica that moves.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from itertools import combinations
 
 from msgspec import Struct
@@ -13,6 +13,7 @@ from edge.documents import Deployment
 from edge.names import Slot, deployment_of, parts_of
 from edge.placement.renames import RevisionOutline, exclude_each_other, outline_revision
 from edge.placement.replica_revisions import replica_spec
+from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import WorkloadSpec
 
@@ -44,18 +45,31 @@ def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
     }
 
 
-def numbered_predecessors(
+def stored_predecessors(
     slot: Slot, spec: WorkloadSpec, history: RevisionHistory
-) -> Mapping[Slot, WorkloadSpec]:
-    """Return the replicas of other revisions that a numbered replica excludes at every site."""
-    _, separator, number = parts_of(slot)
-    if separator != "." or spec[1].failover != "strict":
-        return {}
+) -> dict[Slot, float]:
+    """Return the replicas that a numbered one excludes at every site, with their lease lengths."""
     replica = (slot, outline_revision(*spec))
     return {
-        other: other_spec
-        for other, other_spec in _strict_replicas(history, spec[0].name, number)
+        other: other_spec[1].lease
+        for other, other_spec in _strict_replicas(history, spec[0].name, parts_of(slot)[2])
         if exclude_each_other(replica, (other, outline_revision(*other_spec)))
+    }
+
+
+def pruned_predecessors(
+    slot: Slot, spec: WorkloadSpec, history: RevisionHistory, devices: Iterable[DeviceStatus]
+) -> dict[Slot, float]:
+    """Return the removed replicas that may be predecessors, because their revision is unknown."""
+    revision, workload = spec
+    return {
+        Slot(status.slot): workload.lease
+        for device in devices
+        for status in device.replicas
+        if status.deployment == revision.name and not device.is_revoked
+        if history.revision(revision.name, status.version) is None
+        if status.workload not in revision.workloads_by_name
+        if parts_of(status.slot)[1:] == parts_of(slot)[1:]
     }
 
 

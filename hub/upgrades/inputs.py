@@ -62,7 +62,7 @@ def take_snapshot(
             offline_since=None if member.is_reporting else left_at,
             is_only_route=device in direct and routes[member.site] == 1,
             must_move_gateway=device in movable,
-            has_short_lease=member.site in ledger.voters and _has_short_lease(report, history),
+            has_short_lease=member.site in ledger.voters and has_short_lease(report, history),
         )
     return UpgradeFleet(
         upgrade=ledger.upgrade,
@@ -77,7 +77,7 @@ def take_snapshot(
     )
 
 
-def _has_short_lease(report: Report, history: RevisionHistory) -> bool:
+def has_short_lease(report: Report, history: RevisionHistory) -> bool:
     running = (each for each in report.replicas if each.state in {"starting", "running"})
     specs = (
         replica_spec(e.slot, 0, {}, history.deployment(e.deployment, e.version)) for e in running

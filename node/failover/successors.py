@@ -45,6 +45,7 @@ class SuccessorTracker(Struct):
         successors = {slot: [*self._successors(slot, agent.ledger.plan_slots)] for slot in local}
         self.replaced = frozenset(e for e in local if self._is_any_ready(e, successors[e]))
         running = {*agent.observed.busy, *(e.slot for e in agent.observed.containers if e.is_alive)}
+        running |= agent.replicas_missing_revision()  # their containers are not listed
         stopped = self._revisions.keys() - running if agent.observed.is_complete else set()
         served = self._serving
         self._serving = self.serving_predecessors()

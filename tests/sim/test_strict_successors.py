@@ -10,6 +10,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from edge.sim import network
 from edge.sim.device import runtime
+from hub.upgrades.inputs import has_short_lease
 from tests.sim.combined import diagnosis
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
 
@@ -182,3 +183,12 @@ def test_rename_that_also_changes_the_group_runs_one_copy(world, was_together):
     settings = {"together": not was_together, "rollout": ROLLOUT}
     assert deploy(world, {"new": STRICT | NEW_IMAGE, "web": STRICT}, settings) == ExitCode.OK
     assert_one_at_a_time(world.run_for(10), "new.1")
+
+
+@pytest.mark.parametrize(("lease", "is_short"), [("8s", True), ("30s", False)])
+def test_hub_knows_which_restart_needs_an_extended_lease(world, lease, is_short):
+    assert deploy(world, {"db": STRICT | {"lease": lease}}, {}) == ExitCode.OK
+    state = world.hub.state
+    reports = (each.report for each in state.reports.values())
+    at_risk = [each.node for each in reports if has_short_lease(each, state.cache.history)]
+    assert at_risk == ([world.container_runs[0].node] if is_short else [])

@@ -217,3 +217,15 @@ def test_failed_device_without_a_copy_delays_no_neighbour(site: str, *, is_free:
     target = reporting(N4, neighbours=(Neighbour(device=N1.id, name="n1", state="dead"),))
     inputs = fencing_input(reporting(N1, assignment_held(1)), replace(target, site=site))
     assert (not wait_reason(inputs)) == is_free
+
+
+def test_successor_at_another_site_waits_for_a_replica_whose_revision_was_pruned() -> None:
+    fleet = FLEET | {
+        BEFORE: reporting(N1, replicas=(a.status(SLOT),)),
+        AFTER: replace(FLEET[AFTER], site="far"),
+    }
+    renamed = a.deployment(version=20, workloads=(a.workload("new", failover="strict"),))
+    owners = {SLOT: ReplicaOwner(node=BEFORE, term=1)}
+    current = current_placement(fleet, LACKS, slot_owners=owners, voters={"home": a.voters(N1)})
+    wanted = replace(desired(renamed), places={Slot("web/new.1"): AFTER})
+    assert "web/new.1" in assignments.compute_assignment_changes(wanted, current).waiting
