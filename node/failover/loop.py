@@ -541,7 +541,7 @@ class FailoverLoop:
     def _build_input(self, view: MeshView) -> FailoverInput:
         agent = self.agent
         config = self.site_config
-        offered = agent.hub_assigned_replica_ids()
+        offered = self._successors.kept_offline() | agent.hub_assigned_replica_ids()
         status = agent.device_status()
         owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
         movable = config.filter_movable_replicas({*config.planned, *offered, *owned})

@@ -543,7 +543,12 @@ class FailoverStateMachine:
                 continue  # unclaimed, so the neighbours take it over
             local = inputs.local_state(slot)
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
-            if not local.is_running and slot in waits:
+            # A retired replica is not ``prepared``, but no neighbour must take it over either.
+            if (
+                not local.is_running
+                and slot in waits
+                and slot not in self.leasing.succession.retired
+            ):
                 if successors := excluded.intersection(inputs.lease_group(slot).members):
                     # Their predecessors serve during the pull, which must not cause a takeover.
                     state = "prepared" if successors & self.leasing.succession.prepared else state

@@ -32,7 +32,8 @@ class SuccessorTracker(Struct):
     view: Callable[[], MeshView]
     clock: Callable[[], float]
     replaced: frozenset[Slot] = frozenset()
-    """The replicas that must stop, or stay stopped, because their successors are ready."""
+    """The replicas that must stop, or stay stopped, in favour of a successor or predecessor."""
+    _withheld: frozenset[Slot] = frozenset()
     _revisions: dict[Slot, tuple[int, RevisionOutline]] = {}
     """Each replica's revision. An entry lasts as long as the lease, which may outlast the file."""
     _serving: frozenset[str] = frozenset()
@@ -41,16 +42,18 @@ class SuccessorTracker(Struct):
         """Update the lease manager, and call back if `serving_predecessors` has changed."""
         agent = self.agent
         self._record_revisions(movable)
+        self.leasing.voter.is_plan_ahead = agent.rollouts.is_ahead
+        self._withheld = frozenset(self._withheld_successors())
         local = [e for e in self._revisions if e in agent.assigned or e in self.leasing.holders]
         successors = {slot: [*self._successors(slot, agent.ledger.plan_slots)] for slot in local}
-        self.replaced = frozenset(e for e in local if self._is_any_ready(e, successors[e]))
+        self.replaced = self._withheld.union(
+            e for e in local if self._is_any_ready(e, successors[e])
+        )
         running = {*agent.observed.busy, *(e.slot for e in agent.observed.containers if e.is_alive)}
         running |= agent.replicas_missing_revision()  # their containers are not listed
         stopped = self._revisions.keys() - running if agent.observed.is_complete else set()
         served = self._serving
         self._serving = self.serving_predecessors()
-        assignment = agent.ledger.assignment
-        self.leasing.voter.is_plan_ahead = assignment is not None and assignment.ahead
         self.leasing.succession = Succession(
             outlines={slot: outline for slot, (_, outline) in self._revisions.items()},
             outgoing=frozenset(
@@ -79,6 +82,17 @@ class SuccessorTracker(Struct):
                 serving.add(slot)
         return frozenset(serving)
 
+    def kept_offline(self) -> dict[Slot, int]:
+        """Return the terms of the ``strict`` replicas that an offline rollout keeps or restores.
+
+        Neither the assignment nor the plan lists them, but they need an owner to get a lease.
+        """
+        rollouts = self.agent.rollouts
+        if not rollouts.is_ahead:
+            return {}
+        replicas = (self.agent.replica(each.slot) for each in rollouts.removed)
+        return {each.slot: each.term for each in replicas if each and each.is_at_most_once}
+
     def _record_revisions(self, movable: Mapping[Slot, MovableReplica]) -> None:
         agent = self.agent
         known = self._revisions
@@ -98,7 +112,11 @@ class SuccessorTracker(Struct):
         version, outline = self._revisions[slot]
         name = deployment_of(slot)
         for other in placed:
-            if other.version <= version or deployment_of(other.slot) != name:
+            if (
+                other.version <= version
+                or deployment_of(other.slot) != name
+                or other.slot in self._withheld
+            ):
                 continue
             spec = replica_spec(other.slot, other.version, self.agent.revisions)
             if spec is None or spec[1].failover != "strict" or self._is_stopped(other):
@@ -136,17 +154,31 @@ class SuccessorTracker(Struct):
         return is_paused or agent.has_image_for_replica(slot)
 
     def _is_unused(self, slot: Slot) -> bool:
-        """Return whether a replica will not start here, although this device may own it.
+        """Return whether a lease is held only for a member that has left its group."""
+        is_placed = slot in self.agent.assigned or slot in self.agent.device_status().planned
+        return slot in self.leasing.holders and not is_placed
 
-        That is a removed member of a group, or a successor in a closed wave of an offline bundle.
+    def _withheld_successors(self) -> Iterator[Slot]:
+        """Yield the successors that an offline bundle places although their rollout forbids it.
+
+        `node.rollout.offline` keeps a predecessor until its wave and its window are open, and
+        brings it back in a rollback. No hub removes the successor meanwhile.
         """
         agent = self.agent
-        if slot in agent.assigned:
-            return False
-        if slot not in agent.device_status().planned:
-            return slot in self.leasing.holders
-        newest = agent.ledger.deployments.get(deployment_of(slot))
-        if newest is None or not self.leasing.voter.is_plan_ahead:
-            return False
-        fallback = agent.revisions.get((newest.name, newest.fallback))
-        return bool(renames.strict_predecessors(fallback, newest).get(workload_of(slot)))
+        if not agent.rollouts.is_ahead:
+            return
+        gates = agent.rollouts.revision_change_conditions()
+        kept = {(each.deployment, each.workload, each.version) for each in agent.assigned.values()}
+        for planned in agent.ledger.plan_slots:
+            newest = agent.ledger.deployments.get(deployment_of(planned.slot))
+            if newest is None or newest.rollout is None or planned.version != newest.version:
+                continue
+            fallback = agent.revisions.get((newest.name, newest.fallback))
+            names = renames.strict_predecessors(fallback, newest).get(workload_of(planned.slot), ())
+            rolls_back = newest.rollout.on_failure == "rollback" or gates.is_aborted(newest)
+            is_undone = rolls_back and gates.has_revision_failed(newest)
+            is_kept = any((newest.name, name, newest.fallback) in kept for name in names)
+            is_local = planned.slot in agent.assigned
+            is_refused = not is_local and planned.device == agent.ledger.me
+            if names and (is_undone or is_refused or (is_local and is_kept)):
+                yield Slot(planned.slot)

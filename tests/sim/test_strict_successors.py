@@ -1,15 +1,18 @@
 """A ``strict`` replica never runs beside its successor, whatever happens during the edit."""
 
-from itertools import pairwise
+from functools import partial
+from itertools import groupby, pairwise
 from pathlib import Path
 
 import pytest
 
+from edge import envelope
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from edge.sim import network
 from edge.sim.device import runtime
+from hub.intake import decision
 from hub.upgrades.inputs import has_short_lease
 from tests.sim.combined import diagnosis
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
@@ -192,3 +195,39 @@ def test_hub_knows_which_restart_needs_an_extended_lease(world, lease, is_short)
     reports = (each.report for each in state.reports.values())
     at_risk = [each.node for each in reports if has_short_lease(each, state.cache.history)]
     assert at_risk == ([world.container_runs[0].node] if is_short else [])
+
+
+def deliver_by_bundle(world, monkeypatch, workloads, settings) -> None:
+    """Deploy to a site without an uplink, and hand each device its documents."""
+    state = world.hub.state
+    cut(world, sorted(world.nodes), [network.BROKER], 1000)
+    decide = partial(decision.compute_scheduling_decision, exported=frozenset(state.reports))
+    monkeypatch.setattr(decision, "compute_scheduling_decision", decide)
+    deploy(world, workloads, settings, timeout=1)
+    for daemon in (each.daemon for each in world.nodes.values()):
+        streams = ("deployment/shop", "plan/a", f"assignment/{daemon.agent.ledger.me}")
+        daemon.agent.receive(envelope.bundle([state.cache.get(each).envelope for each in streams]))
+        daemon.wakeup.site.set()
+    world.run_for(3)
+    for daemon in (each.daemon for each in world.nodes.values()):
+        daemon.agent.rollouts.is_catching_up = False  # the simulator has no bundle service
+        daemon.agent.recompute_desired_state()
+        daemon.wakeup.site.set()
+
+
+@pytest.mark.parametrize(
+    ("fault", "window", "started"),
+    [
+        ({}, {}, ["db.1", "new.1"]),
+        (CRASH, {}, ["db.1", "new.1", "db.1"]),
+        ({}, {"window": {"opens": "0 3 1 6 *", "lasts": "1h"}}, ["db.1"]),
+    ],
+)
+def test_rename_in_an_offline_bundle_follows_its_rollout(
+    world, monkeypatch, fault, window, started
+):
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    deliver_by_bundle(world, monkeypatch, {"new": STRICT | fault}, {"rollout": ROLLOUT | window})
+    assert_one_at_a_time(world.run_for(40), started[-1])
+    names = (each.slot.removeprefix("shop/") for each in world.container_runs)
+    assert [name for name, _ in groupby(names)] == started
