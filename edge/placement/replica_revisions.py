@@ -17,7 +17,7 @@ RevisionsByKey = Mapping[tuple[str, int], Deployment]
 """(Deployment name, revision number) → revision."""
 
 
-class ReplicaSettings(Struct, frozen=True):
+class FailoverSettings(Struct, frozen=True):
     """The revision from which a replica takes its failover mode, lease, group and secrets."""
 
     revision: Deployment
@@ -27,7 +27,7 @@ class ReplicaSettings(Struct, frozen=True):
 
 def replica_settings(
     slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey, newest: Deployment
-) -> ReplicaSettings | None:
+) -> FailoverSettings | None:
     """Return a replica's settings by the ``recorded`` revisions, or None if they do not say.
 
     They are those of its unit, except that it needs a lease while its own revision is ``strict``.
@@ -39,12 +39,14 @@ def replica_settings(
     updated = replica_spec(slot, 0, {}, unit)
     if own and own[1].failover == "strict":
         if updated is None and is_outgoing(own[0].version, newest):
-            return ReplicaSettings(own[0], is_pinned=True)
+            return FailoverSettings(own[0], is_pinned=True)
         if updated and updated[1].failover != "strict":
-            return ReplicaSettings(own[0])
+            return FailoverSettings(own[0])
     if own and own[1].failover == "none" and not newest.fallback:
-        return ReplicaSettings(own[0])  # it has not been assigned yet, so voters may refuse a lease
-    return ReplicaSettings(unit)
+        return FailoverSettings(
+            own[0]
+        )  # it has not been assigned yet, so voters may refuse a lease
+    return FailoverSettings(unit)
 
 
 def unit_revision(

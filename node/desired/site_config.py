@@ -16,7 +16,7 @@ from edge.model import Workload
 from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of, workload_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.placement.replica_revisions import (
-    ReplicaSettings,
+    FailoverSettings,
     is_superseded,
     replica_settings,
     replica_spec,
@@ -120,7 +120,7 @@ def movable_replicas(
 
 
 def _movable_replica(
-    slot: Slot, settings: ReplicaSettings, newest: Deployment
+    slot: Slot, settings: FailoverSettings, newest: Deployment
 ) -> MovableReplica | None:
     deployment = settings.revision
     workload = deployment.workloads_by_name.get(workload_of(slot))

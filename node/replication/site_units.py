@@ -87,11 +87,11 @@ def _deployments_in_use(
     result = dict(newest)
     running = [each for each in replicas.values() if each[0].name in newest]
     for name in {each.name for each, _ in running if each.version < newest[each.name].version}:
-        result[name] = _as_running(newest[name], [e for e in running if e[0].name == name])
+        result[name] = combine_revisions(newest[name], [e for e in running if e[0].name == name])
     return result
 
 
-def _as_running(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
+def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
     """Combine the revisions of a deployment's replicas, which are sorted oldest first."""
     replicated = [each for each in running if each[1].replicate]
     with_data = [each for each in running if volumes.named_volumes(each[1])]

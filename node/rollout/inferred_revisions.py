@@ -13,7 +13,7 @@ from edge.model import ReplicaPlace, Workload
 from edge.names import Slot, deployment_of, parts_of, workload_of
 from edge.placement import colocation, slot_kinds
 from edge.placement.replica_revisions import (
-    ReplicaSettings,
+    FailoverSettings,
     is_outgoing,
     is_superseded,
     replica_spec,
@@ -53,7 +53,7 @@ def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> d
 
 def replica_settings(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
-) -> ReplicaSettings:
+) -> FailoverSettings:
     """Return a replica's settings; ``running`` has the revisions from claims and the plan."""
     newest = ledger.deployments[deployment_of(slot)]
     deployment = _defining_revision(ledger, slot, revisions, running)
@@ -64,7 +64,9 @@ def replica_settings(
         is_pinned = is_outgoing_group and modes == ("strict", None)
         if is_pinned or _keeps_failover_mode(ledger, slot, *modes):
             deployment = own[0]
-    return ReplicaSettings(_without_unused_secrets(deployment, slot, revisions, running), is_pinned)
+    return FailoverSettings(
+        _without_unused_secrets(deployment, slot, revisions, running), is_pinned
+    )
 
 
 def _without_unused_secrets(

@@ -2,13 +2,14 @@
 
 import pytest
 
+from edge import site_features
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import runner
 from node.failover.revision_exchange import RECORDS_FILE
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
-from tests.sim.test_site_needs import run_until
+from tests.sim.test_site_needs import run_until, serving
 from tests.sim.test_site_rollout_edits import NEW, deploy
 
 __all__ = ["world"]
@@ -98,7 +99,6 @@ def test_abort_rolls_back_a_canary_that_has_failed_over(world, name) -> None:
     owner = start_canary(world, REPLICATED | STRICT, name)
     world.run_for(15).nodes[owner].cut_power()
     assert_kept(world.run_for(30), owner)
-    world.nodes[owner].boot()
     run(world, "rollout abort shop")
     assert running(world.run_for(30)).version == 1
 
@@ -121,3 +121,46 @@ def test_move_takes_the_data_along_after_a_rollback(world, new) -> None:
     assert run(world, f"move shop/db --to {target} --timeout 60s") == ExitCode.OK
     assert running(world.run_for(10)).node == target
     assert before <= rows(world)
+
+
+@pytest.mark.parametrize(("kind", "version"), [("stateless", 1), ("data", 2)])
+def test_only_the_data_counts_if_the_plan_is_not_marked(world, kind, version, monkeypatch) -> None:
+    monkeypatch.setattr(site_features, "mark_plan", lambda plan, _: plan)
+    owner = start_canary(world, KINDS[kind])
+    cut_uplinks(world.run_for(12))
+    world.nodes[owner].cut_power()
+    assert running(world.run_for(20)).version == version
+
+
+def test_former_owner_does_not_start_its_old_revision_after_a_power_cut(world) -> None:
+    assert deploy(world, {"db": SERVICE}, {}) == ExitCode.OK
+    first = running(world.run_for(5)).node
+    world.nodes[first].cut_power()
+    assert deploy(world.run_for(10), {"db": SERVICE | NEW}, {}) == ExitCode.OK
+    (third,) = world.nodes.keys() - {first, running(world.run_for(5)).node}
+    cut_uplinks(world)
+    for name in sorted(world.nodes.keys() - {first}):
+        world.nodes[name].cut_power()
+    earlier = len(world.container_runs)
+    world.nodes[first].boot()
+    world.nodes[third].boot()
+    assert running(world.run_for(45)).version == 2
+    assert {each.version for each in world.container_runs[earlier:]} == {2}
+
+
+def test_blocked_update_does_not_hold_up_a_takeover_after_a_boot(world) -> None:
+    db = VOLUME | {"every": "site"}
+    assert deploy(world, {"db": db}, {}) == ExitCode.OK
+    owner = running(world.run_for(5)).node
+    health = SERVICE["health"] | {"start_period": "8m"}
+    api = SERVICE | {"every": "site", "env": {"SIM_FAULT": "unhealthy"}, "health": health}
+    blocked = {"api": api, "db": db | NEW | {"needs": ["api"]}}
+    rollout = {"strategy": "all-at-once", "progress_deadline": "10m"}
+    assert deploy(world, blocked, {"rollout": rollout}, "--timeout 1s") == ExitCode.TIMED_OUT
+    cut_uplinks(world.run_for(5))
+    assert {each.version for each in world.hub.state.ledger.plans["a"].slots} == {2}
+    for name, node in world.nodes.items():
+        node.cut_power()
+        if name != owner:
+            node.boot()
+    run_until(world.run_for(150), lambda: serving(world) == {"db": [1]})

@@ -269,3 +269,45 @@ def test_takeover_skips_a_superseded_revision_that_may_be_unpromoted(strategy, v
     stored = STORED | {("web", 1): a.deployment(version=1, rollout=a.rollout(strategy=strategy))}
     signed = PlacementRules(deployments={"web": NEWEST}, device=device, revisions=stored)
     assert takeover_revision(SLOT, signed) == version
+
+
+def in_closed_wave(recorded: int, writer: int, **gates) -> PlacementRules:
+    ownership = ReplicaOwnership(
+        versions={SLOT: 2}, recorded={SLOT: recorded}, writers={SLOT: writer}
+    )
+    device = DeviceStatus(
+        name=LATECOMER,
+        site="home",
+        labels={},
+        ownership=ownership,
+        rollout_gates=RolloutGates(**gates),
+    )
+    return PlacementRules(deployments={"web": NEWEST}, device=device, revisions=STORED)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "writer", "action", "version"),
+    [
+        (3, 0, "pause", 3),
+        (2, 3, "pause", 3),
+        (0, 3, "pause", 3),
+        (2, 2, "pause", 2),
+        (9, 0, "pause", 2),
+        (3, 0, "abort", 2),
+        (2, 3, "abort", 2),
+    ],
+)
+def test_takeover_continues_the_record_and_the_data(recorded, writer, action, version):
+    signed = in_closed_wave(recorded, writer, controls=orders(action))
+    assert takeover_revision(SLOT, signed) == version
+
+
+def test_data_of_an_unknown_revision_is_not_taken_over():
+    assert SLOT in revision_choice.refused_takeovers([SLOT], in_closed_wave(2, 4))
+
+
+@pytest.mark.parametrize("recorded", [0, 2, 3])
+def test_hub_needs_a_neighbours_record_to_assign_a_revision_in_a_closed_wave(recorded):
+    signed = in_closed_wave(recorded, 0)
+    first, *_ = revision_choice.assigned_candidates(place(3), None, signed)
+    assert (revision_choice.find_obstacle(first, None, signed) is None) == (recorded == 3)
