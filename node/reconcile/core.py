@@ -22,6 +22,7 @@ from node.desired import active_hours
 from node.desired.agent import Agent
 from node.desired.decide import FailoverDecision, HeldUpdate
 from node.desired.observed import ObservedState
+from node.device.state_files import StateFile
 from node.reconcile import (
     health,
     holds,
@@ -38,12 +39,13 @@ from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
-from node.reconcile.unverified import VERIFICATIONS_FILE, Verification
+from node.reconcile.unverified import Verification
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 
 UPDATE_WINDOW_POLL_INTERVAL = 30.0
 """Seconds between checks whether a maintenance window has opened."""
+VERIFICATIONS_FILE = StateFile("verified.json", dict[str, Verification], on_damage="ignore")
 
 
 class DesiredReplicas(Struct, frozen=True, kw_only=True):

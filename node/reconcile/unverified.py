@@ -16,7 +16,6 @@ from node.containers import container_spec
 from node.containers.config.config_mounts import config_files_digest
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
-from node.device.state_files import StateFile
 from node.rollout.bake_time import HealthSample
 from node.rollout.crash_loops import is_crash_looping
 
@@ -31,9 +30,6 @@ class Verification(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The key of a process that started with other files."""
     code: str = ""
     """The code of the condition ``unverified``, or "" for none."""
-
-
-VERIFICATIONS_FILE = StateFile("verified.json", dict[str, Verification], on_damage="ignore")
 
 
 def settings_digest(replica: Replica, host: HostSettings) -> str:
