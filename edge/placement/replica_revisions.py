@@ -7,10 +7,11 @@ newest nor its rollback target. They keep its settings until the new rollout rea
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Deployment, PlanSlot
 from edge.model import Workload
-from edge.names import deployment_of, workload_of
+from edge.names import deployment_of, parts_of, workload_of
 from edge.placement import colocation, slot_kinds
 
 RevisionsByKey = Mapping[tuple[str, int], Deployment]
@@ -46,7 +47,22 @@ def replica_settings(
         return FailoverSettings(
             own[0]
         )  # it has not been assigned yet, so voters may refuse a lease
+    if unit.together and newest.fallback:
+        unit = _with_secrets_in_use(unit, slot, recorded, revisions)
     return FailoverSettings(unit)
+
+
+def _with_secrets_in_use(
+    group: Deployment, slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey
+) -> Deployment:
+    """Give each member the secrets of its own revision, as its update may wait for a new one."""
+    _, separator, suffix = parts_of(slot)
+    workloads = []
+    for workload in group.workloads:
+        member = f"{group.name}/{workload.name}{separator}{1 if separator == '.' else suffix}"
+        own = replica_spec(member, recorded.get(member, 0), revisions)
+        workloads.append(replace(workload, secrets=own[1].secrets) if own else workload)
+    return replace(group, workloads=tuple(workloads))
 
 
 def unit_revision(
