@@ -506,6 +506,9 @@ def _fenced_slots(
         leases = []
         for former, lease in _leases_to_outlast(desired, current, owners, slot, node).items():
             owner = owners[former]
+            is_lost = fencing.is_lost_neighbour(fences, owner.node, node)
+            if is_lost and _stays_strict(desired, slot, current.statuses[owner.node]):
+                continue
             if why := fencing.fencing_wait_reason(
                 fences, former, owner.node, node, term=owner.term
             ):
@@ -524,6 +527,17 @@ def _fenced_slots(
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
     waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
     return waiting, lease_ends
+
+
+def _stays_strict(desired: DesiredPlacement, slot: Slot, holder: DeviceStatus) -> bool:
+    """Return whether a replica needs its lease in every revision that either device may run."""
+    reported = [each.version for each in holder.replicas if each.slot == slot]
+    if not reported or not all(_stored_spec(desired, slot, each) for each in reported):
+        return False
+    stored = (each.document.version for each in desired.history.revisions(deployment_of(slot)))
+    later = (_stored_spec(desired, slot, each) for each in stored if each >= min(reported))
+    specs = (*later, _spec_for(desired, slot), moves.find_replica_spec(desired.previous, slot))
+    return all(each[1].failover == "strict" for each in specs if each)
 
 
 def _is_moving(owners: ReplicaOwners, slot: Slot, node: NodeName) -> bool:

@@ -15,6 +15,7 @@ waits as long for a replaced device, and for one that the voters have lost.
 
 Nor does a move within a site wait for an unreachable device that has lost the replica in a
 failover. Its last report is out of date, and it cannot run the replica without the site's lease.
+The same holds for a device that most voters have lost, if the replica was and stays ``strict``.
 A lease at one site excludes nothing at another, so a move between sites does wait for it.
 """
 
@@ -108,6 +109,14 @@ def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStat
         return
     members = (inputs.statuses.get(NodeName(each.name)) for each in plan.members)
     yield from (each for each in members if each and not device_has_document(each, plan))
+
+
+def is_lost_neighbour(inputs: FencingInput, before: NodeName, after: NodeName) -> bool:
+    """Return whether a replica leaves a failed device within an upgraded site, as in a failover."""
+    holder = inputs.statuses.get(before)
+    if holder is None or holder.site != inputs.statuses[after].site:
+        return False
+    return has_transitions(inputs.plans.get(holder.site)) and _is_lost(inputs, holder)
 
 
 def _is_lost(inputs: FencingInput, device: DeviceStatus) -> bool:

@@ -164,3 +164,23 @@ def test_blocked_update_does_not_hold_up_a_takeover_after_a_boot(world) -> None:
         if name != owner:
             node.boot()
     run_until(world.run_for(150), lambda: serving(world) == {"db": [1]})
+
+
+def test_group_fails_over_while_one_members_update_waits_for_a_secret(world) -> None:
+    settings = {"together": True, "rollout": ROLLOUT}
+    assert deploy(world, {"db": SERVICE, "web": SERVICE}, settings) == ExitCode.OK
+    new = {"db": SERVICE | NEW, "web": SERVICE | {"secrets": {"token": "$TOKEN"}}}
+    deploy(world, new, settings, "--timeout 1s")
+    run_until(world, lambda: serving(world) == {"db": [2], "web": [1]})
+    world.run_for(2).nodes[world.container_runs[0].node].cut_power()
+    assert serving(world.run_for(12)) == {"db": [2], "web": [1]}
+
+
+def test_strict_replica_joins_its_new_group_although_its_device_has_failed(world) -> None:
+    workloads = dict.fromkeys(("db", "web"), SERVICE | STRICT)
+    assert deploy(world, workloads, {}) == ExitCode.OK
+    (first,) = (each for each in world.container_runs if each.slot == "shop/db.1")
+    world.nodes[first.node].cut_power()
+    deploy(world, workloads, {"together": True, "rollout": ROLLOUT}, "--timeout 1s")
+    assert serving(world.run_for(20)).keys() == {"db", "web"}
+    assert not runner.check_safety(world)
