@@ -79,3 +79,11 @@ def test_the_tail_of_a_replacement_notifies_although_its_name_was_used_before() 
     result = scenario.play_script("pair", script)
     assert not result.problems
     assert result.counts["tails"] == 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(4))
+def test_a_power_cut_right_after_a_replacement_needs_nobody(seed: int) -> None:
+    result = scenario.play_script("three-strict", "death:spare:5,blackout:db:200", seed)
+    assert not result.problems
+    assert result.counts["takeovers"] == 1

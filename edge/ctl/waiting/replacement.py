@@ -12,6 +12,11 @@ from edge.text_utils import join_truncated
 
 NEW_VOTER_WAIT = 62.0
 """Seconds that outlast `node.lease.protocol.EXTENDED_LEASE_MAX`."""
+LEASES_UNTIL_FIRST_VOTE = 2
+"""A new voter abstains for one lease. Holders ask the voters in turn, and reach it within the next.
+
+Only that vote gives it the note on current copies, which a failover after a power cut needs.
+"""
 
 
 class SiteRows(Struct, frozen=True):
@@ -37,7 +42,7 @@ def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[
 
 
 class FirstVote(Operation[SiteRows], kw_only=True):
-    """Waits until a new voter is in contact with the others, and no longer abstains."""
+    """Waits until a new voter is in contact with the others, and has had time to vote."""
 
     name: str
     device: str
@@ -54,12 +59,12 @@ class FirstVote(Operation[SiteRows], kw_only=True):
             return Progress("running", lines=[f"{self.name}: {why}"], recheck_in=1.0)
         if self._ready_since is None:
             self._ready_since = elapsed
-        wait = self.lease
+        wait = LEASES_UNTIL_FIRST_VOTE * self.lease
         if not vote_transfer.is_majority(rows.voters, held.keys() - {self.device}):
             wait = max(wait, NEW_VOTER_WAIT)
         if elapsed >= self._ready_since + wait:
             return Progress("done")
-        line = f"{self.name}: waiting {wait:g} s, until earlier leases have ended"
+        line = f"{self.name}: waiting {wait:g} s, until the leases have been renewed"
         return Progress("running", lines=[line], recheck_in=1.0)
 
     def _obstacle(self, rows: SiteRows, held: Mapping[str, int]) -> str:
@@ -84,4 +89,4 @@ class FirstVote(Operation[SiteRows], kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        return DEFAULT_TIMEOUT + max(self.lease, NEW_VOTER_WAIT)
+        return DEFAULT_TIMEOUT + max(LEASES_UNTIL_FIRST_VOTE * self.lease, NEW_VOTER_WAIT)

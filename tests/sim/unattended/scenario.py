@@ -18,7 +18,7 @@ from tests.sim.unattended import events
 from tests.sim.unattended.checks import OUTAGE_ALERTS, PREDICTION_MARGIN, Checker, Incident
 from tests.sim.unattended.events import SiteEvent
 from tests.sim.unattended.operator import Operator
-from tests.sim.unattended.shops import DRAWN_SHOPS, LEASE, SHOPS, Shop
+from tests.sim.unattended.shops import DRAWN_SHOPS, SHOPS, Shop
 from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 EVENTS = 15
@@ -57,7 +57,6 @@ class UnattendedRun:
         self._operator = Operator(self.site, self._wait)
         self._rng = self._simulation.kernel.seeded_rng("unattended")
         self._counts = Counter(forks=0, promotions=0)
-        self._voters_informed_at = 0.0
 
     def play(self, script: Sequence[SiteEvent]) -> UnattendedResult:
         simulation = self._simulation
@@ -138,8 +137,7 @@ class UnattendedRun:
         age = event.seconds + settings.every + settings.failover_after + SYNC_SECONDS
         is_doubtful = age > settings.max_lag or "no-clock" in event.options
         is_primary_dead = incident.target == site.find_device("db").name
-        has_informed_voters = site.shop.is_strict and site.now >= self._voters_informed_at
-        incident.may_promote = is_primary_dead and is_doubtful and not has_informed_voters
+        incident.may_promote = is_primary_dead and is_doubtful and not site.shop.is_strict
         for node in site.nodes.values():
             node.cut_power()
         self._wait(min(event.seconds, BLACKOUT_STEP))
@@ -151,8 +149,6 @@ class UnattendedRun:
             self._checker.restart_outage_timer()
         if not incident.may_promote:
             self._await_service()
-        elif site.shop.is_strict:  # until it has the lease, the copy does not wait for a person
-            self._wait(self._checker.prediction.after_boot + PREDICTION_MARGIN)
 
     def _boot(self, event: SiteEvent, node: SimDevice) -> None:
         if "no-clock" in event.options:
@@ -167,7 +163,6 @@ class UnattendedRun:
         self._wait(max(RECONNECT_SECONDS, began_at + DELIVERY_SECONDS - self.site.now))
         self._checker.forget_disk(node.name)
         self._operator.replace_device(node.name)
-        self._voters_informed_at = self.site.now + LEASE / 2  # by the next renewal
         self._counts["replacements"] += 1
 
     def _await_service(self) -> None:

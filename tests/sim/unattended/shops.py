@@ -16,8 +16,8 @@ WEB = f"{DEPLOYMENT}/web~{SITE}"
 ADDRESS = "10.0.0.250"
 LEASE = 30
 DEFAULTS = Replicate()
-EXAMPLE = Replicate(every=10.0, failover_after=30.0)
-"""The settings of the example shop in the manual."""
+EXAMPLE = Replicate(every=10.0, failover_after=30.0, max_lag=100.0)
+"""The settings of the example shop in the manual, but with the default ``max_lag``."""
 
 
 @dataclass(frozen=True, kw_only=True)
