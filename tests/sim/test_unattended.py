@@ -3,7 +3,8 @@
 import pytest
 
 from node.replication import standby
-from tests.sim.unattended import scenario
+from tests.sim.unattended import events, scenario
+from tests.sim.unattended.shops import SHOPS
 
 PAST_FAULTS = {
     "a returning cable rolls a pair back": ("pair", "cable:db:90", 1),
@@ -82,8 +83,12 @@ def test_the_tail_of_a_replacement_notifies_although_its_name_was_used_before() 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(4))
-def test_a_power_cut_right_after_a_replacement_needs_nobody(seed: int) -> None:
-    result = scenario.play_script("three-strict", "death:spare:5,blackout:db:200", seed)
+def test_a_power_cut_right_after_a_replacement_needs_nobody(monkeypatch) -> None:
+    run = scenario.UnattendedRun(SHOPS["three-strict"], seed=1)
+    settle = run._settle  # noqa: SLF001 - skipped after the replacement, to leave it no time
+    is_due = iter([True, False, True])
+    monkeypatch.setattr(run, "_settle", lambda: next(is_due) and settle())
+    monkeypatch.setattr(scenario, "PAUSE_SECONDS", (0, 0))
+    result = run.play(events.parse_script("death:spare:5,blackout:db:200"))
     assert not result.problems
     assert result.counts["takeovers"] == 1
