@@ -482,7 +482,8 @@ class Membership:
             return
         # At a large site, a device that is cut off comes to probe some members much later.
         began_at = min(check.began_at, self._heard_at)
-        neighbour.stalls.silence = Silence(began_at, detected_at=now)
+        detected_at = min(now, check.began_at + failure_detector.DEAD_TIMEOUT_MAX)
+        neighbour.stalls.silence = Silence(began_at, detected_at)
 
     def _spread_suspicion(self, suspect: Neighbour, now: float) -> list[SendInstruction]:
         """Gossip a suspicion, and send it to a few members at once.

@@ -32,6 +32,7 @@ class Silence(Struct, frozen=True):
 
     began_at: float
     detected_at: float
+    """When it would have counted as a failure on a fast link between idle devices."""
 
 
 class StallHistory(Struct):

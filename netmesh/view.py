@@ -71,7 +71,7 @@ class Peer(Struct, frozen=True, kw_only=True):
     failure_timeout: float = 0.0
     """The seconds of silence that are tolerated, set or learned; 0 on a steady link."""
     tolerated_for: float = 0.0
-    """The seconds by which that timeout has delayed declaring this peer dead."""
+    """The seconds by which that timeout, a slow link or overload delayed declaring it dead."""
 
     @property
     def is_reachable(self) -> bool:

@@ -24,7 +24,7 @@ class PeerData(Struct, frozen=True, kw_only=True):
     """Whether the neighbour can be reached, and is able to run containers."""
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
-    """The seconds for which it was already lost, but within its failure timeout."""
+    """The seconds for which it was already lost, but not yet declared dead."""
     side: Side = Side.UNKNOWN
     """From its claim to the replicas, if it has one."""
 

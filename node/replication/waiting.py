@@ -42,7 +42,7 @@ class OriginalTracker(Struct, kw_only=True):
         elif inputs.is_isolated:
             self.lost_at = self.writes_ended_at = inputs.now
         elif self.writes_ended_at is None:
-            # The failure timeout must not age the copy beyond ``max_lag``.
+            # Slow detection must neither prolong the wait nor age the copy beyond ``max_lag``.
             tolerated_for = holder.tolerated_for if holder else 0.0
             self.lost_at = self.writes_ended_at = inputs.now - tolerated_for
         elif self.lost_at is None:

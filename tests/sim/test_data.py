@@ -17,6 +17,7 @@ from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim import operator
 from edge.sim.device import replication
 from edge.sim.device.volumes import SimFiles
+from edge.sim.network import LinkQuality
 from edge.sim.results import runner
 from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
@@ -89,6 +90,17 @@ def test_takeover_lacks_no_more_than_the_event_says(failover):
     (lag,) = (m[1] for e in simulation.trace.lines if (m := re.search(r"last ([\d.]+) s", e.text)))
     assert 57 - float(lag) <= min(missing_rows(simulation))
     assert simulation.container_runs[-1].began_at > 57 + SETTINGS.failover_after
+
+
+@pytest.mark.long
+def test_slow_detection_does_not_delay_a_takeover():
+    simulation = simulate(fault("kill", "n1@60s"), until=40.0)
+    simulation.network.link_quality = LinkQuality(delay=0.05, jitter=0.5)
+    simulation.run(100.0)
+    lines = [each for each in simulation.trace.lines if each.at > 60]
+    assert next(each.at for each in lines if each.kind == "dead") > 65
+    promoted_at = next(each.at for each in lines if each.kind == "replication")
+    assert 0 < promoted_at - (60 + SETTINGS.failover_after) < 5
 
 
 def test_device_that_returns_in_time_loses_nothing():
