@@ -22,7 +22,7 @@ def fetch_by_replica(fleet: Fleet, rows: Iterable[ReplicaRow]) -> dict[str, Depl
         version = row.revision or row.wanted
         if row.wanted and newest and newest.fallback and version < newest.version:
             groups.setdefault((newest.name, version), []).append(row)
-    revisions = {}
+    revisions: dict[str, Deployment] = {}
     mixed = _devices_at_mixed_sites(fleet) if groups else set()
     for (name, version), members in sorted(groups.items()):
         newest = fleet.ledger.deployments[name]
