@@ -76,7 +76,8 @@ class SuccessorTracker(Struct):
             is_job = self._revisions[slot][1].is_job
             if slot in agent.assigned or is_job or agent.site_decision.stopping:
                 continue
-            placed = (*agent.ledger.plan_slots, *agent.assigned.values())
+            placed: list[PlanSlot | ReplicaPlace] = [*agent.ledger.plan_slots]
+            placed += agent.assigned.values()
             successors = [*self._successors(slot, placed)]
             if successors and not self._is_any_ready(slot, successors):
                 serving.add(slot)
