@@ -10,7 +10,6 @@ from functools import cache
 from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.model import ReplicaStatus
 from edge.names import parts_of
 from edge.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
@@ -37,29 +36,36 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
             sites.setdefault(device.site, []).append(device)
         return sites
 
+    @cache
+    def unleased_copies(site: str) -> Mapping[tuple[str, str], list[tuple[str, str]]]:
+        """Return each workload's replica IDs and their devices; "" stands for all sites."""
+        copies: dict[tuple[str, str], list[tuple[str, str]]] = {}
+        devices = devices_by_site()[site] if site else view.statuses.values()
+        for device in (each for each in devices if not each.is_revoked):
+            for status in device.replicas:
+                workload = (status.deployment, status.workload)
+                mode = failover_modes(*workload).get(status.version, "strict")
+                if status.old_running or mode != "strict":
+                    copies.setdefault(workload, []).append((status.slot, device.name))
+        return copies
+
     for row in rows:
         modes = failover_modes(row.deployment, row.workload)
         if modes.get(row.wanted) != "strict" or {*modes.values()} == {"strict"}:
             yield row
             continue
-        sites = [row.site] if "~" in row.slot else devices_by_site()
-        devices = (each for site in sites for each in devices_by_site()[site])
-        names = join_truncated(
-            device.name
-            for device in devices
-            if any(_is_unleased_copy(each, row, modes) for each in device.replicas)
-            or (device.site == row.site and _may_have_taken_over(view, device, row, modes))
-        )
+        copies = unleased_copies(row.site if "~" in row.slot else "")
+        hosts = {
+            name
+            for slot, name in copies.get((row.deployment, row.workload), ())
+            if slot == row.slot or parts_of(slot)[1] != parts_of(row.slot)[1]
+        }
+        neighbours = devices_by_site().get(row.site, ())  # an unassigned replica has no site
+        hosts.update(e.name for e in neighbours if _may_have_taken_over(view, e, row, modes))
+        names = join_truncated(sorted(hosts))
         problem = f"not yet exclusive: a copy without a lease may still run on {names}"
         condition = conditions.create(conditions.NOT_EXCLUSIVE, "unconfirmed", problem=problem)
         yield row.with_note(problem, condition) if names else row
-
-
-def _is_unleased_copy(status: ReplicaStatus, row: ReplicaRow, modes: FailoverModes) -> bool:
-    if (status.deployment, status.workload) != (row.deployment, row.workload):
-        return False
-    is_same = status.slot == row.slot or parts_of(status.slot)[1] != parts_of(row.slot)[1]
-    return is_same and (status.old_running or modes.get(status.version, "strict") != "strict")
 
 
 def _may_have_taken_over(

@@ -183,6 +183,7 @@ def apply_scheduling_decision(
     times += (each.wake_at for each in decision.rotations.values())
     times.append(decision.plan.wake_at)
     state.lease_ends = decision.plan.lease_ends
+    state.in_transit = decision.plan.in_transit
     state.next_decision_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
@@ -295,6 +296,7 @@ def _schedule(
         slot_owners=state.slot_owners,
         finished_runs=state.finished_runs,
         lease_ends=state.lease_ends,
+        in_transit=state.in_transit,
         now=now,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,

@@ -112,6 +112,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """The last finished run of each job that is between two devices, so that none reports it."""
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)
     """When the lease of a revoked device has surely ended, for each replica that waits for it."""
+    in_transit: frozenset[Slot] = frozenset()
+    """The waiting replicas that were assigned until their move began."""
     now: float = 0.0
 
 
@@ -130,6 +132,7 @@ class AssignmentChanges(Struct, frozen=True, kw_only=True):
     """The next `CurrentPlacement.finished_runs`, if it changed and must be stored."""
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)
     """The next `CurrentPlacement.lease_ends`."""
+    in_transit: frozenset[Slot] = frozenset()
     wake_at: float | None = None
     is_handing_over: bool = False
     """Whether any replica's move is waiting for a status report from a device."""
@@ -175,6 +178,7 @@ def compute_assignment_changes(
         taken_over=taken_over,
         waiting=waiting,
         lease_ends={slot: at for slot, at in lease_ends.items() if slot in waiting},
+        in_transit=frozenset(e for e in waiting if e in previous or e in current.in_transit),
         wake_at=min((at for at in lease_ends.values() if at > current.now), default=None),
         deferred=deferred,
         finished_runs=None if finished_runs == current.finished_runs else finished_runs,
@@ -504,7 +508,11 @@ def _fenced_slots(
         if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
             continue
         leases = []
-        for former, lease in _leases_to_outlast(desired, current, owners, slot, node).items():
+        # A replica outlasts its predecessors only once: their site may be offline at a later move.
+        is_new = slot not in previous and slot not in current.in_transit
+        awaited = _own_lease(desired, current, owners, slot, node)
+        awaited |= _predecessor_leases(desired, current, owners, slot, node) if is_new else {}
+        for former, lease in awaited.items():
             owner = owners[former]
             is_lost = fencing.is_lost_neighbour(fences, owner.node, node)
             if is_lost and _stays_strict(desired, slot, current.statuses[owner.node]):
@@ -544,25 +552,34 @@ def _is_moving(owners: ReplicaOwners, slot: Slot, node: NodeName) -> bool:
     return slot in owners and owners[slot].node != node
 
 
-def _leases_to_outlast(
+def _own_lease(
     desired: DesiredPlacement,
     current: CurrentPlacement,
     owners: ReplicaOwners,
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease lengths of an arriving replica's old copy, and of remote predecessors."""
-    leases = {}
-    if _is_moving(owners, slot, node):
-        specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
-        if holder := current.statuses.get(owners[slot].node):
-            versions = [each.version for each in holder.replicas if each.slot == slot]
-            versions += [
-                e.version for e in holder.assigned_replicas(current.last) if e.slot == slot
-            ]
-            specs += [_stored_spec(desired, slot, version) for version in versions]
-        if strict := [each[1].lease for each in specs if each and each[1].failover == "strict"]:
-            leases[slot] = max(strict)
+    """Return the lease length of an arriving replica's old copy, if that may be ``strict``."""
+    if not _is_moving(owners, slot, node):
+        return {}
+    specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
+    if holder := current.statuses.get(owners[slot].node):
+        versions = [each.version for each in holder.replicas if each.slot == slot]
+        versions += [e.version for e in holder.assigned_replicas(current.last) if e.slot == slot]
+        specs += [_stored_spec(desired, slot, version) for version in versions]
+    strict = [each[1].lease for each in specs if each and each[1].failover == "strict"]
+    return {slot: max(strict)} if strict else {}
+
+
+def _predecessor_leases(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: ReplicaOwners,
+    slot: Slot,
+    node: NodeName,
+) -> dict[Slot, float]:
+    """Return the lease lengths of a replica's predecessors at other sites."""
+    leases: dict[Slot, float] = {}
     spec = _spec_for(desired, slot)
     if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
         return leases

@@ -70,9 +70,13 @@ def fencing_wait_reason(
             return f"{reason}; bring it back, or revoke it if it has failed for good"
     if holder is None or successor is None or holder.site == successor.site:
         return ""
-    if problem := _voters_problem(inputs, slot, holder.site):
-        return problem
-    unconfirmed = _unconfirmed_devices(inputs, holder.site)
+    if all(each.is_revoked for each in statuses.values() if each.site == holder.site):
+        return ""  # no device is left to confirm a plan
+    return _voters_problem(inputs, slot, holder.site) or _takeover_problem(inputs, holder.site)
+
+
+def _takeover_problem(inputs: FencingInput, site: str) -> str:
+    unconfirmed = _unconfirmed_devices(inputs, site)
     name = min((each.name for each in unconfirmed if not _is_lost(inputs, each)), default="")
     return f"waits until {name} confirms that it has not taken the replica over" if name else ""
 

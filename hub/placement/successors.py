@@ -40,6 +40,7 @@ def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
     return {
         old.slot
         for group in groups.values()
+        if len({each.outline.workloads for each in group}) > 1  # comparing all pairs is slow
         for old, new in combinations(group, 2)
         if exclude_each_other((old.slot, old.outline), (new.slot, new.outline))
     }

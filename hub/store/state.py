@@ -148,6 +148,8 @@ class HubState(Struct, kw_only=True):
     """Volumes that stay on a device although their replica is assigned to another device."""
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)
     """See `CurrentPlacement.lease_ends`. It is not stored, so a new leader waits again."""
+    in_transit: frozenset[Slot] = frozenset()
+    """See `CurrentPlacement.in_transit`. It is not stored either."""
     is_handing_over: bool = False
     """Whether a drained device is waiting for a replacement to report healthy."""
     aborted: dict[str, int] = field(default_factory=dict)

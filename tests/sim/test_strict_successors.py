@@ -231,3 +231,22 @@ def test_rename_in_an_offline_bundle_follows_its_rollout(
     assert_one_at_a_time(world.run_for(40), started[-1])
     names = (each.slot.removeprefix("shop/") for each in world.container_runs)
     assert [name for name, _ in groupby(names)] == started
+
+
+def test_replicas_are_listed_while_one_that_became_strict_has_no_device(world):
+    per_site = {"every": "site"}
+    assert deploy(world, {"db": SERVICE | per_site}, {}) == ExitCode.OK
+    assert deploy(world, {"db": STRICT | per_site | on(world, "n1")}, {}) == ExitCode.OK
+    assert run(world, "node drain n1") == ExitCode.OK
+    assert run(world.run_for(20), "ps") == ExitCode.OK
+    assert not any(each.is_running for each in world.container_runs)
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
+def test_successor_that_has_started_moves_without_the_old_site(world):
+    assert deploy(world, {"db": STRICT | {"sites": ["a"]}}, {}) == ExitCode.OK
+    assert deploy(world, {"new": STRICT | on(world, "n4")}, {}) == ExitCode.OK
+    cut(world, ["n1", "n2", "n3"], [network.BROKER], 1000)
+    on(world, "n1")  # the old site cannot confirm its new plan
+    assert deploy(world, {"new": STRICT | on(world, "n5")}, {}, timeout=20) == ExitCode.OK
+    assert_one_at_a_time(world, "new.1")

@@ -229,3 +229,15 @@ def test_successor_at_another_site_waits_for_a_replica_whose_revision_was_pruned
     current = current_placement(fleet, LACKS, slot_owners=owners, voters={"home": a.voters(N1)})
     wanted = replace(desired(renamed), places={Slot("web/new.1"): AFTER})
     assert "web/new.1" in assignments.compute_assignment_changes(wanted, current).waiting
+
+
+@pytest.mark.parametrize(("revoked", "is_free"), [((N1, N2), False), ((N1, N2, N3), True)])
+def test_site_without_devices_delays_a_move_by_one_lease(revoked, *, is_free: bool) -> None:
+    inputs = fencing_input(
+        replace(FLEET[AFTER], site="far"),
+        *(replace(reporting(each), is_revoked=True) for each in revoked),
+        plans={"home": site_features.mark_plan(PLAN, [])},
+        voters={"home": a.voters(N1, N2, N3)},
+    )
+    assert (not wait_reason(inputs)) == is_free
+    assert fencing.may_have_unreported_copy(inputs, SLOT, BEFORE, AFTER)
