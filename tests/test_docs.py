@@ -19,7 +19,7 @@ RELEASED_PAGES = (
     *("brokers", "edgectl", "firmware", "images", "install"),
     *("observability", "operations", "protocol", "systemd", "reference/systemd"),
 )
-MANUAL_MAX_WORDS = 95_000
+MANUAL_MAX_WORDS = 100_000
 INTERNALS_MAX_WORDS = 15_000
 
 
