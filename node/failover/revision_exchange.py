@@ -54,7 +54,8 @@ class RevisionExchange(Struct):
         agent = self.agent
         owners = self.failover.ownership.owner_device_ids()
         is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
-        source = (agent.ledger.revision, agent.assigned, owners, view.gossip, is_starting)
+        local = (agent.assigned, agent.observed.images)
+        source = (agent.ledger.revision, local, owners, view.gossip, is_starting)
         if source != self._source or self.waits:
             self._source = source
             self._update(view, is_starting=is_starting)
@@ -114,7 +115,11 @@ class RevisionExchange(Struct):
         gates = self.agent.rollouts.revision_change_conditions()
         if newest and place.version < newest.version and gates.has_revision_failed(newest):
             record = replace(record, failed=newest.version)
-        return RevisionRecord(place.term, place.version, failed=record.failed)
+        is_update = newest is not None and newest.fallback and 0 < record.revision < place.version
+        # The old container serves during the pull, and a standby may not get the image either.
+        is_pulling = is_update and not self.agent.has_image_for_replica(place.slot)
+        revision = record.revision if is_pulling else place.version
+        return RevisionRecord(place.term, revision, failed=record.failed)
 
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot

@@ -5,6 +5,7 @@ one, and never starts a revision that is older than the last writer of the data 
 
 1. The owner saves its replicas' revisions in one write before it starts them
    (`node.desired.agent`), and announces them in signed gossip. Every device stores these records.
+   An update counts once the owner has its image.
 2. The signed revision supplies the rest: failover mode, lease, group, replication and secrets.
 3. A record admits its revision in a closed wave (`node.rollout.revision_choice`).
 4. While an owner announces nothing, as after a power cut, its neighbours announce what they have

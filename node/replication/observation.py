@@ -229,14 +229,16 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     def _writer(self, spec: UnitSpec) -> int:
         """Return `LocalReplicas.writer`. A newly added replica may not be in the unit yet."""
         unit = spec.unit
-        revisions = (
-            each.version
+        revisions = {
+            each.slot: each.version
             for each in self.agent.replicas()
             if each.deployment == unit.deployment
             if (each.slot in unit.slots and spec.uses_data(each.slot))
             or not volumes.named_volumes(each.workload).isdisjoint(unit.volumes)
-        )
-        return max(revisions, default=0)
+        }
+        # A job gets its revision before its image, and cannot write until it has both.
+        pulled = [e for slot, e in revisions.items() if self.agent.has_image_for_replica(slot)]
+        return max(pulled or revisions.values(), default=0)
 
     def _has_predecessor(self, spec: UnitSpec) -> bool:
         """Return whether a replica from before a rename may still write to a unit's volumes."""

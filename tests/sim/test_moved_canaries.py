@@ -3,6 +3,7 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
+from edge.sim.device import runtime
 from tests.sim import test_commands
 from tests.sim.test_canaries import deploy_with_key, release
 from tests.sim.test_commands import SERVICE, deploy, run
@@ -62,3 +63,24 @@ def test_only_replica_is_the_canary_after_a_failover(world) -> None:
     canary_of(world.run_for(15)).cut_power()
     assert release(world.run_for(10)) == ExitCode.OK
     assert running(world, "web") == [2]
+
+
+def test_canary_that_cannot_pull_its_update_fails_over_at_its_old_revision(world, monkeypatch):
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    world.run_for(10)
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (3600.0, 3600.0))
+    begin_deploy(world, {"web": SERVICE | NEW}, {"rollout": SLOW}, "--timeout 1s")
+    assert running(world.run_for(3), "web") == [1]
+    canary_of(world).cut_power()
+    assert running(world.run_for(20), "web") == [1]
+
+
+def test_abort_ends_a_standbys_wait_for_the_new_image(world, monkeypatch) -> None:
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    begin_deploy(world.run_for(10), {"web": SERVICE | NEW}, {"rollout": SLOW}, "--timeout 1s")
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (3600.0, 3600.0))
+    assert 2 in running(world.run_for(8), "web")
+    canary_of(world).cut_power()
+    assert not running(world.run_for(10), "web")
+    run(world, "rollout abort shop")
+    assert running(world.run_for(10), "web") == [1]

@@ -5,6 +5,7 @@ import pytest
 from edge import site_features
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device import runtime
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import runner
 from node.failover.revision_exchange import RECORDS_FILE
@@ -184,3 +185,15 @@ def test_strict_replica_joins_its_new_group_although_its_device_has_failed(world
     deploy(world, workloads, {"together": True, "rollout": ROLLOUT}, "--timeout 1s")
     assert serving(world.run_for(20)).keys() == {"db", "web"}
     assert not runner.check_safety(world)
+
+
+def test_job_that_cannot_pull_its_update_does_not_count_as_the_writer(world, monkeypatch) -> None:
+    job = {"image": SERVICE["image"], "volumes": VOLUME["volumes"], "run": {}}
+    old = {"db": REPLICATED, "migrate": job}
+    assert deploy(world, old, {"together": True}) == ExitCode.OK
+    owner = running(world.run_for(12)).node
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (3600.0, 3600.0))
+    new = {name: each | NEW for name, each in old.items()}
+    deploy(world, new, {"together": True, "rollout": {"strategy": "canary"}}, "--timeout 1s")
+    world.run_for(15).nodes[owner].cut_power()
+    assert running(world.run_for(25)).version == 1
