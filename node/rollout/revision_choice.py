@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import colocation
-from edge.placement.replica_revisions import replica_spec
+from edge.placement.replica_revisions import is_superseded, replica_spec
 from edge.trust import Refused
 from node.rollout import inferred_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState
@@ -136,8 +136,11 @@ def assigned_candidates(
     elif place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
         return (replace(candidate, is_admitted=True),)
     elif place.term > 1 and place.slot in rules.device.planned:
-        # The hub may know of an update whose record has not come here.
-        return candidate, Candidate(replace(place, version=newest.fallback), "fallback")
+        # The hub may know of a revision whose record has not come here, as on a new device.
+        fallback = replace(place, version=newest.fallback)
+        if is_superseded(place.version, newest):
+            return candidate, Candidate(fallback, "assignment")
+        return candidate, Candidate(fallback, "fallback")
     return (candidate,)
 
 

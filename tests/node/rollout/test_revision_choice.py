@@ -3,9 +3,12 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
+from edge.documents import PlanSlot
 from edge.rollout.shapes import Window
 from node.rollout import revision_choice, revision_rules
+from node.rollout.bake_time import BakeState
 from node.rollout.health_reports import PeerHealthReports
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import RolloutGates
@@ -311,3 +314,13 @@ def test_hub_needs_a_neighbours_record_to_assign_a_revision_in_a_closed_wave(rec
     signed = in_closed_wave(recorded, 0)
     first, *_ = revision_choice.assigned_candidates(place(3), None, signed)
     assert (revision_choice.find_obstacle(first, None, signed) is None) == (recorded == 3)
+
+
+@pytest.mark.parametrize("version", [1, 3])
+def test_replica_that_arrives_without_a_record_runs_the_rollback_target(version):
+    """A replacement device has never heard the owner whose revision the hub keeps."""
+    signed = in_closed_wave(0, 0)
+    entry = PlanSlot(slot=SLOT, node=LATECOMER, device="", version=version, term=2)
+    signed = replace(signed, device=replace(signed.device, planned={SLOT: entry}))
+    candidates = revision_choice.assigned_candidates(replace(place(version), term=2), None, signed)
+    assert revision_choice.choose_revision(candidates, None, signed, BakeState()).place.version == 2
