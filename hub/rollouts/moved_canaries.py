@@ -28,7 +28,9 @@ def with_moved_canaries(
     hosts = {unit.node for unit in units if unit.has_moved}
     if not hosts:
         return scope
-    sites: dict[str, str] = {e.name: e.site for e in statuses.values() if not e.is_revoked}
+    host_sites = {unit.site for unit in units if unit.has_moved}
+    neighbours = (each for each in statuses.values() if each.site in host_sites)
+    sites: dict[str, str] = {e.name: e.site for e in neighbours if not e.is_revoked}
     canaries = moved_canaries.canaries_by_site(newest, sites)
     is_single = moved_canaries.is_single_unit(newest)
 
