@@ -67,6 +67,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if all(map(_is_spare, gaps)) or fallback is None:
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
+    if not all(is_within_hours(each, facts.now) for each in newest.workloads):
+        causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
     has_finished = (newest.name, newest.version) in facts.converged
     if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
         return gaps
@@ -239,6 +241,9 @@ def _placement_causes(
     candidates = allowed & facts.schedulable_devices()
     if any(each.ports for each in group):
         candidates -= _devices_with_busy_port(facts, revision, slot)
+        others = (each for newest in facts.newest.values() for each in newest.workloads)
+        if any(each.ports and not is_within_hours(each, facts.now) for each in others):
+            yield Cause.NO_DEVICE  # a paused replica keeps its port, and no container shows where
     if not candidates:
         yield Cause.NO_DEVICE
     short_sites = (site for site in map(facts.site_of, facts.lost) if len(site) <= 2)

@@ -11,7 +11,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, workload_of
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
-from edge.sim.network import BROKER
+from edge.sim.network import BROKER, links_of_host
 from tests.sim.combined import convergence
 from tests.sim.combined.convergence import Cause
 from tests.sim.combined.facts import Facts, is_within_hours, signed_at
@@ -23,6 +23,8 @@ TAKEOVER_SECONDS = 12.0
 """To detect a failure after a stall, wait in an even split, and start a container."""
 CHANGE_SECONDS = IMAGE_PULL_SECONDS[1] + SLOW_STOP_SECONDS[1]
 """The additional time for a replica that is being updated or moved."""
+RETURN_SECONDS = 10.0
+"""The additional time for which a device that has just started waits for a missing neighbour."""
 RECENT_SECONDS = 30.0
 """A change that is this much older than an outage may have caused it."""
 LASTING_SECONDS = 120.0
@@ -59,6 +61,7 @@ class DowntimeMonitor:
         self._replicas: dict[str, _Replica] = {}
         self._silent: set[str] = set()
         self._heard_at: dict[str, float] = {}
+        self._silent_at: dict[str, float] = {}
         self._polled_at = 0.0
         self._poll()
 
@@ -74,6 +77,7 @@ class DowntimeMonitor:
         isolated = set(filter(self._is_isolated, facts.devices))
         self._silent = isolated | {name for name in facts.devices if not self._has_daemon(name)}
         self._heard_at |= dict.fromkeys(facts.devices.keys() - self._silent, facts.now)
+        self._silent_at |= dict.fromkeys(self._silent, facts.now)
         services = (e for e in facts.running() if e.attempt is None and e.node not in isolated)
         serving = list(filter(facts.was_ready, services))
         for run in serving:
@@ -92,9 +96,13 @@ class DowntimeMonitor:
         return daemon is not None and daemon.frozen_until <= self._facts.now
 
     def _is_isolated(self, name: str) -> bool:
-        cuts = self._facts.simulation.network.cuts
-        hosts = {BROKER, *self._facts.site_of(name)} - {name}
-        return len(hosts) > 1 and all((name, e) in cuts and (e, name) in cuts for e in hosts)
+        """Return whether no neighbour can hear a device, not even through the broker."""
+        network = self._facts.simulation.network
+        neighbours = self._facts.site_of(name) - self._facts.lost - {name}
+        if not neighbours or not all(e in network.cuts for e in links_of_host(name, neighbours)):
+            return False
+        is_relayed = any(network.is_connected(each, BROKER) for each in neighbours)
+        return not network.is_connected(name, BROKER) or (len(neighbours) > 1 and not is_relayed)
 
     def _find_requests(self, replica: _Replica) -> list[_Request]:
         """Return the replica in each revision that may govern it; nothing if one has dropped it."""
@@ -127,6 +135,11 @@ class DowntimeMonitor:
         allowed = max(map(_failover_seconds, requests))
         if self._is_updating(replica) or self._is_moving(replica):
             allowed += CHANGE_SECONDS
+        alive = facts.site_of(replica.run.node) - self._silent
+        if any(
+            self._silent_at.get(each, 0.0) > replica.served_at - RETURN_SECONDS for each in alive
+        ):
+            allowed += RETURN_SECONDS
         excuses = (excuse for each in requests for excuse in self._find_excuses(replica, each))
         if excuse := next(excuses, None):
             if facts.now - replica.served_at > allowed:
@@ -168,7 +181,8 @@ class DowntimeMonitor:
             yield Cause.OUTSIDE_HOURS
         if not self._are_healthy(alive):
             yield Limit.NOT_DEAD
-        if 2 * len(alive) < len(site) + (workload.failover == "strict"):
+        has_quorum = workload.failover != "strict" or 2 * len(alive) > len(site)
+        if not has_quorum or 2 * len(alive) < len(site - facts.revoked):
             yield Limit.NO_MAJORITY
         if replica.run.node not in alive:
             yield from self._takeover_limits(replica, request, alive)
@@ -200,14 +214,16 @@ class DowntimeMonitor:
         if not standbys:
             yield Limit.NO_STANDBY
         if any(each.replicate for each in request.group):
-            if not any(self._has_copy(each, request, replica.served_at) for each in standbys):
+            # Only an `available` copy ages while the site is down.
+            at = replica.served_at if request.workload.failover == "strict" else replica.excused_at
+            if not any(self._has_copy(each, request, at) for each in standbys):
                 yield Limit.NO_COPY
             return
         has_state = any(each.volumes or each.run for each in request.group)
         if has_state and self._has_booted_apart({run.node, *standbys}, BOOT_WAIT_SECONDS):
             yield Limit.BOOT_WAIT
 
-    def _has_copy(self, device: str, request: _Request, served_at: float) -> bool:
+    def _has_copy(self, device: str, request: _Request, at: float) -> bool:
         facts = self._facts
         storage = facts.simulation.nodes[device].storage
         names = {volume.source for each in request.group for volume in each.volumes}
@@ -215,7 +231,7 @@ class DowntimeMonitor:
         return any(
             each.snapshot.unit.deployment == request.revision.name and names <= each.files.keys()
             for each in storage.copies.values()
-            if each.snapshot and served_at - each.taken_at < max_lag
+            if each.snapshot and at - each.taken_at < max_lag
         )
 
     def _has_booted_apart(self, devices: set[str], seconds: float) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import deployment_of, workload_of
+from edge.names import deployment_of, replica_of, workload_of
 from edge.sim.device.runtime import ContainerRun
 from tests.sim.combined.convergence import with_dependencies
 from tests.sim.combined.edgectl import Process
@@ -107,8 +107,9 @@ def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterat
         yield f"{slot} does not run on {device}"
 
 
-def check_handed_over(facts: Facts, sources: list[ContainerRun]) -> Iterator[str]:
+def check_handed_over(facts: Facts, sources: list[ContainerRun], output: str) -> Iterator[str]:
     """The replicas that have left a device have every row that they wrote there."""
+    warnings = "".join(each for each in output.splitlines() if each.startswith("warning:"))
     simulation = facts.simulation
     for source in sources:
         runs = facts.runs(deployment_of(source.slot))
@@ -120,7 +121,9 @@ def check_handed_over(facts: Facts, sources: list[ContainerRun]) -> Iterator[str
         if running := [each for each in later if each.is_running]:
             if not any(_has_rows(facts, each, rows) for each in running):
                 yield f"{source.slot} runs on {running[0].node} without data from {source.node}"
-        elif not later and _must_still_run(facts, source):
+        elif (
+            not later and replica_of(source.slot) not in warnings and _must_still_run(facts, source)
+        ):
             yield f"{source.slot} has not started on another device than {source.node}"
 
 

@@ -73,12 +73,13 @@ def without_obstacles(table: Table) -> Table:
     """Return a manifest with a new, working build that every device can run."""
     table = deepcopy(table)
     table.pop("secret", None)
+    table.get("rollout", {}).pop("waves", None)
     if "values" in table:
         table["values"][VALUE] = "-18"
     for workload in table["workload"].values():
         workload["env"].pop(FAULT_VARIABLE, None)
         workload["env"]["BUILD"] = "corrected"
-        for key in ("require", "ports", "order", "secrets", "hours"):
+        for key in ("require", "ports", "secrets", "hours"):
             workload.pop(key, None)
     return table
 

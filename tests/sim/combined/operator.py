@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from copy import deepcopy
 from pathlib import Path
 
 from edge.ctl.output import toml
@@ -37,10 +38,11 @@ class Operator:
     def is_waiting(self) -> bool:
         return any(each.exit_code is None for each in self.processes)
 
-    def execute(self, command: Command) -> Process:
+    def execute(self, command: Command) -> None:
         """Start a command, without waiting for its end."""
         facts = self._facts
         self._write_files(command)
+        earlier_values = deepcopy(facts.secret_values)
         check = self._prepare_check(command)
 
         def on_exit(process: Process) -> None:
@@ -53,7 +55,8 @@ class Operator:
         self.processes.append(process)
         process.start()
         process.resume()
-        return process
+        if process.exit_code and not process.documents:  # a refused command sets no secret
+            facts.secret_values = earlier_values
 
     def continue_rollouts(self) -> None:
         """Resume the rollouts that this operator has paused, and promote those that need it."""
@@ -215,7 +218,7 @@ class Operator:
         def check(process: Process) -> Iterator[str]:
             if "--wait" in arguments:
                 yield from effects.check_drained(facts, device, process.began_at)
-                yield from effects.check_handed_over(facts, sources)
+                yield from effects.check_handed_over(facts, sources, process.output)
 
         return check
 
@@ -226,6 +229,6 @@ class Operator:
 
         def check(process: Process) -> Iterator[str]:
             yield from effects.check_moved(facts, slot, target, process.began_at)
-            yield from effects.check_handed_over(facts, sources)
+            yield from effects.check_handed_over(facts, sources, process.output)
 
         return check

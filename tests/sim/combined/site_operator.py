@@ -63,6 +63,7 @@ class SiteOperator(RandomOperator):
         return {
             each.site if per == "site" else each.name: value_name(f"{name}/{secret}", per, each)
             for each in self._facts.devices.values()
+            if each.name not in self._facts.revoked
         }
 
     def _generate(self, name: str, secret: str, targets: list[str]) -> None:

@@ -96,8 +96,10 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
             continue
         own = facts.revision(run).workloads_by_name[workload_of(run.slot)]
         later = [e for e in facts.history(volume.deployment) if e.version >= last.started_in]
-        is_rollback = any(e.fallback == run.started_in and facts.has_failed(e) for e in later)
-        if not is_rollback and not facts.has_content(last, own):
+        is_rollback = any(0 < e.fallback <= run.started_in and facts.has_failed(e) for e in later)
+        rollout = facts.revision(last).rollout
+        is_shared = rollout and rollout.strategy == "blue-green"  # the manifest has to confirm that
+        if not (is_rollback or is_shared) and not facts.has_content(last, own):
             opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
             yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
 
