@@ -17,6 +17,8 @@ Mutation = Callable[[pytest.MonkeyPatch], None]
 
 
 def standby_lacks_health_reports(patch: pytest.MonkeyPatch) -> None:
+    """A standby needs them if it has no record of the owner's revision."""
+    patch.setattr(revision_choice, "recorded_revision", lambda *_: 0)
     patch.setattr(health_reports, "_standby_rollouts", lambda *_: [])
 
 

@@ -125,10 +125,11 @@ def _left_at_earlier_revision(
 
 
 def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deployment) -> bool:
-    """Return whether a container outlived a faulty update whose rollback target is faulty too."""
-    own = (e for e in facts.runs(newest.name) if (e.slot, e.node) == (run.slot, run.node))
+    """Return whether a revision outlived a faulty update whose rollback target is faulty too."""
+    own = [each for each in facts.runs(newest.name) if each.slot == run.slot]
+    began_at = min(each.began_at for each in own if each.version == run.version)
     bad = [each for each in own if is_bad(facts.workload(each))]
-    has_outlived = any(e.version == newest.version and e.began_at > run.began_at for e in bad)
+    has_outlived = any(e.version == newest.version and e.began_at > began_at for e in bad)
     return has_outlived and any(each.version == newest.fallback for each in bad)
 
 
