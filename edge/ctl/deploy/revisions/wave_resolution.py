@@ -101,13 +101,14 @@ def with_rollout_settings(
 def _with_spare_canary(name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]) -> Rollout:
     """Add a device with the canary's workloads to its wave, as a release cannot change the waves.
 
-    The last wave must keep a device, or nothing would wait for a canary.
+    The last wave must keep a device, or nothing would wait for a canary. With more than two waves,
+    the spare would overtake those in between.
     """
     first, *later = rollout.waves
     canary = next((each for each in fleet if first.nodes == (each.name,)), None)
     wave_of = finder(name, rollout)
     last = [each for each in rank_canaries(name, fleet) if wave_of(each.name) == len(later)]
-    if canary is None or first.sites or len(last) <= 1:
+    if canary is None or first.sites or len(later) != 1 or len(last) <= 1:
         return rollout
     spares = [each.name for each in last if each.workloads >= canary.workloads]
     pair = replace(first, nodes=tuple(sorted((canary.name, *spares[:1]))))
