@@ -88,7 +88,7 @@ def awaited_dependency(
         )
 
     name = replica.workload.name
-    workloads = {e.workload.name: e.workload for e in siblings}
+    workloads = {e.workload.name: e.workload for e in (*siblings, replica)}
     held_ports = (port for each in started if each.is_running for port in each.ports)
     if dependencies.is_port_wanted_by_dependency(held_ports, name, workloads, local=workloads):
         return ""

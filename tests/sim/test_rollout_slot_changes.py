@@ -128,7 +128,7 @@ def drain(shop: Shop, name: str) -> None:
 
 
 def test_a_drained_canary_serves_until_its_replacement_runs() -> None:
-    """The replacement runs the previous revision, because its wave is not open."""
+    """The replacement keeps the new revision, although its wave is not open."""
     two = builders.workload(replicas=2, failover="available")
     shop = Shop(workload=two)
     holder = holder_of(shop)
@@ -142,7 +142,7 @@ def test_a_drained_canary_serves_until_its_replacement_runs() -> None:
         ran.append(sum(map(len, shop.versions().values())))
     assert min(ran) == 2
     assert shop.versions()[holder] == []
-    assert shop.count(1) == 2
+    assert (shop.count(1), shop.count(2)) == (1, 1)
 
 
 def test_a_bad_revision_stops_at_a_canary_that_had_lost_its_replica() -> None:
