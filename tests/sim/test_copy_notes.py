@@ -22,6 +22,7 @@ def test_current_strict_copy_starts_whatever_its_age():
     assert min(missing_rows(after_power_cut()), default=50.0) >= 50.0 - SYNC_LAG
 
 
+@pytest.mark.long
 def test_copy_that_was_behind_waits_and_full_voters_stop_no_replica():
     full = [fault("full", f"{each}@30s-100s") for each in ("n2", "n3")]
     simulation = after_power_cut(*full, at=90.0)

@@ -103,6 +103,7 @@ def test_slow_detection_does_not_delay_a_takeover():
     assert 0 < promoted_at - (60 + SETTINGS.failover_after) < 5
 
 
+@pytest.mark.long
 def test_device_that_returns_in_time_loses_nothing():
     simulation = simulate(fault("kill", "n1@57s-65s"), until=100.0)
     assert (running(simulation), missing_rows(simulation), diverged(simulation)) == (
@@ -112,6 +113,7 @@ def test_device_that_returns_in_time_loses_nothing():
     )
 
 
+@pytest.mark.long
 def test_device_that_returns_late_keeps_its_data_as_diverged():
     simulation = simulate(fault("kill", "n1@57s-100s"))
     assert diverged(simulation) == {"n1"}
@@ -128,12 +130,14 @@ def test_copy_older_than_max_lag_starts_only_when_promoted():
     assert running(promote(simulation, copy)) == [copy]
 
 
+@pytest.mark.long
 def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
     copy = first_standby()
     simulation = simulate(fault("kill", "n1@50s"), fault("kill", f"{copy}@50s"), until=300.0)
     assert running(simulation) == []
 
 
+@pytest.mark.long
 def test_nothing_starts_from_a_copy_that_was_deleted_from_the_disk():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
     simulation.nodes[standby(simulation)].storage.copies.clear()
@@ -147,6 +151,7 @@ def damage_copy(simulation, node):
 
 
 @combinations(failover=["available", "strict"], damaged=["n2", "n3"])
+@pytest.mark.long
 def test_intact_copy_takes_over_if_the_other_one_is_damaged(failover, damaged):
     settings = replace(SETTINGS, copies=2)
     simulation = simulate(fault("kill", "n1@50s"), failover=failover, replicate=settings, until=55)
@@ -164,6 +169,7 @@ def two_copies_without_original(*injected):
 
 
 @pytest.mark.parametrize(("older", "newer"), [("n2", "n3"), ("n3", "n2")])
+@pytest.mark.long
 def test_standbys_report_which_copy_is_newer(older, newer):
     simulation = two_copies_without_original(fault("kill", f"{older}@45s-72s"))
     statuses = {
@@ -174,6 +180,7 @@ def test_standbys_report_which_copy_is_newer(older, newer):
     assert newer in simulation.nodes[older].daemon.driver.coordinator.promote(request)
 
 
+@pytest.mark.long
 def test_refusal_of_a_damaged_copy_names_the_intact_one():
     simulation = two_copies_without_original()
     damage_copy(simulation, "n2")
@@ -182,6 +189,7 @@ def test_refusal_of_a_damaged_copy_names_the_intact_one():
         promote(simulation.run(101.0), "n2")
 
 
+@pytest.mark.long
 def test_damaged_copy_is_promoted_only_on_request():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
     damage_copy(simulation, copy := standby(simulation))
@@ -193,6 +201,7 @@ def test_damaged_copy_is_promoted_only_on_request():
     assert running(promote(simulation, copy, allow_damaged=True)) == [copy]
 
 
+@pytest.mark.long
 def test_copy_that_cannot_be_checked_is_not_promoted(monkeypatch):
     simulation = simulate(fault("kill", "n1@50s"), until=62.0)
     coordinator = simulation.nodes[copy := standby(simulation)].daemon.driver.coordinator
@@ -206,6 +215,7 @@ def test_copy_that_cannot_be_checked_is_not_promoted(monkeypatch):
     assert running(promote(simulation.run(66.0), copy)) == [copy]
 
 
+@pytest.mark.long
 def test_second_promotion_uses_a_check_that_outlasted_the_first(monkeypatch):
     monkeypatch.setattr(calls, "INSPECT_TIMEOUT", 0.0)
     settings = replace(SETTINGS, failover_after=600.0)
@@ -239,6 +249,7 @@ def test_removed_copy_is_made_again_before_the_next_sync_is_due():
 
 
 @combinations(replicate=[None, SETTINGS], failover=MODES)
+@pytest.mark.long
 def test_drains_lose_nothing(failover, replicate):
     drains = (fault("drain", "n1@30s-70s"), fault("drain", "n2@80s"), fault("drain", "n3@80s"))
     simulation = simulate(*drains, failover=failover, replicate=replicate, until=120.0)
@@ -252,6 +263,7 @@ def test_drains_lose_nothing(failover, replicate):
 
 
 @pytest.mark.parametrize("failover", MODES)
+@pytest.mark.long
 def test_replicated_data_moves_even_if_a_drain_may_leave_data(failover, monkeypatch):
     monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
     simulation = simulate(fault("drain", "n1@30s"), failover=failover, until=45.0)
@@ -289,6 +301,7 @@ def test_second_drain_leaves_data_that_the_target_has_begun_to_receive(failover,
 
 # A group is led by its first name.
 @combinations(failover=["none", "available"], companion=["app", "web"])
+@pytest.mark.long
 def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
     failover, companion, monkeypatch
 ):
@@ -383,6 +396,7 @@ def test_drain_follows_takeovers_that_were_given_up(failover, replicate, takeove
 
 
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
+@pytest.mark.long
 def test_drain_fails_and_the_workload_runs_if_the_device_cannot_save_its_state(replicate):
     injected = (fault("full", "n1@31s-70s"), fault("drain", "n1@30s"))
     simulation = simulate(*injected, replicate=replicate, until=60.0)
@@ -410,6 +424,7 @@ def test_source_without_room_for_a_copy_deletes_its_data_after_the_move(replicat
     assert not simulation.nodes["n1"].daemon.driver.coordinator.records
 
 
+@pytest.mark.long
 def test_shutdown_hands_the_data_to_the_standby_without_the_hub():
     cut = faults.parse_link_cut("hub@30s", NODES)
     simulation = simulate(cut, fault("leave", "n1@45s"), fault("kill", "n1@60s"), until=70.0)

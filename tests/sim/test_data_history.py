@@ -105,6 +105,7 @@ def test_many_reboots_while_the_standby_is_off_do_not_make_its_copy_diverge():
 
 
 @pytest.mark.parametrize("name", NEW_NAMES)
+@pytest.mark.long
 def test_rename_drain_and_undo_lose_nothing(name):
     rename = deploy(DB.with_renamed("db", name), 30)
     simulation = run_site(DB, rename, fault("drain", "n1@60s-85s"), deploy(DB, 100), until=160)
@@ -164,6 +165,7 @@ def test_renamed_workload_starts_from_the_copy_after_its_device_is_replaced(fail
     assert_only_last_sync_is_missing(simulation, 40)
 
 
+@pytest.mark.long
 def test_device_that_learns_of_a_takeover_waits_for_the_later_owner():
     outages = (fault("kill", "n1@40s-101s"), fault("kill", "n2@100s-128s"))
     simulation = run_site(DB, *outages, until=128)
@@ -203,6 +205,7 @@ def test_volume_that_a_power_cut_corrupted_does_not_replace_the_good_copy(reboot
     assert simulation.oracle.violations == []
 
 
+@pytest.mark.long
 def test_volume_whose_files_vanished_is_neither_started_nor_synced():
     simulation = run_site(database(failover_after=300.0), fault("vanish", "n1@40s-41s"), until=41)
     good = copy_on(simulation, "n2").files["data"]

@@ -124,6 +124,7 @@ def test_tail_is_needed_while_the_original_is_lost_and_there_is_no_copy():
     assert coordinator.lacks_data("db")
 
 
+@pytest.mark.long
 def test_primary_that_wrote_nothing_after_its_last_sync_becomes_a_copy(monkeypatch):
     simulation = run_site(database(), until=20.0)
     first = simulation.nodes["n1"]

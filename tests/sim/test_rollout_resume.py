@@ -130,6 +130,7 @@ def test_a_failure_during_a_pause_requires_a_promote() -> None:
     operator.shop.until(lambda: operator.shop.phase() == "done")
 
 
+@pytest.mark.long
 def test_blue_green_becomes_promotable_after_resuming_past_a_failure() -> None:
     limits = pausing(REST, strategy="blue-green")
     operator = RolloutOperator(limits, "n2")

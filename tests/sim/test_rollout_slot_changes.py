@@ -36,6 +36,7 @@ def test_a_failing_new_workload_rolls_back_all_devices() -> None:
     assert shop.count(1) == 6
 
 
+@pytest.mark.long
 def test_a_failing_added_replica_removes_all_added_replicas() -> None:
     """Devices remove the healthy ones too, based on the failure report."""
     shop = Shop(workload=ONE)
@@ -71,6 +72,7 @@ def test_abort_removes_added_replicas() -> None:
     assert shop.versions()[holder] == [1]
 
 
+@pytest.mark.long
 def test_switches_from_every_device_to_a_replica_count_and_back() -> None:
     """The slots differ, so the old ones stay until the rollout ends."""
     shop = Shop()
@@ -99,6 +101,7 @@ def test_abort_moves_a_replica_back_to_its_previous_site() -> None:
     assert shop.versions()[holder] == [1]
 
 
+@pytest.mark.long
 def test_a_rollback_restores_the_previous_placement_constraints() -> None:
     """Devices that the previous revision excludes run nothing afterwards."""
     shop = Shop(workload=builders.workload(every="*", sites=("north",)))
@@ -127,6 +130,7 @@ def drain(shop: Shop, name: str) -> None:
     shop.post(document)
 
 
+@pytest.mark.long
 def test_a_drained_canary_serves_until_its_replacement_runs() -> None:
     """The replacement keeps the new revision, although its wave is not open."""
     two = builders.workload(replicas=2, failover="available")
@@ -145,6 +149,7 @@ def test_a_drained_canary_serves_until_its_replacement_runs() -> None:
     assert (shop.count(1), shop.count(2)) == (1, 1)
 
 
+@pytest.mark.long
 def test_a_bad_revision_stops_at_a_canary_that_had_lost_its_replica() -> None:
     shop = Shop(workload=builders.workload(replicas=2, failover="available"))
     holder = holder_of(shop)

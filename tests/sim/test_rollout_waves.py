@@ -36,6 +36,7 @@ def test_a_failing_revision_runs_only_on_the_canary() -> None:
     assert "web/web@n2 failed at revision 2 on n2: did not stay up in 2 attempts" in shop.told()
 
 
+@pytest.mark.long
 def test_a_failure_on_one_device_rolls_back_all_devices() -> None:
     """Healthy devices roll back too, based on the failed device's report."""
     shop = Shop()
@@ -48,6 +49,7 @@ def test_a_failure_on_one_device_rolls_back_all_devices() -> None:
     assert "web/web@n5 failed at revision 2 on n5" in shop.told()
 
 
+@pytest.mark.long
 def test_a_rollout_completes_if_the_hub_loses_its_state_in_each_wave() -> None:
     shop = Shop()
     shop.deploy(2, fallback=1)
@@ -81,6 +83,7 @@ def test_abort_rolls_back_all_devices() -> None:
     assert shop.count(1) == 6
 
 
+@pytest.mark.long
 def test_a_paused_rollout_waits_for_the_operator() -> None:
     """A promote does not wait for health proofs."""
     shop = Shop()
@@ -92,6 +95,7 @@ def test_a_paused_rollout_waits_for_the_operator() -> None:
     shop.until(lambda: shop.phase() == "done")
 
 
+@pytest.mark.long
 def test_a_newer_revision_replaces_a_running_rollout() -> None:
     """The older revision's canary keeps it until its own wave opens."""
     shop = Shop()
@@ -102,6 +106,7 @@ def test_a_newer_revision_replaces_a_running_rollout() -> None:
     assert shop.count(3) == 6
 
 
+@pytest.mark.long
 def test_an_offline_device_gets_the_revision_when_it_returns() -> None:
     """It does not block the rollout meanwhile."""
     shop = Shop()
@@ -114,6 +119,7 @@ def test_an_offline_device_gets_the_revision_when_it_returns() -> None:
     shop.until(lambda: shop.count(2) == 6)
 
 
+@pytest.mark.long
 def test_a_failed_over_canary_keeps_its_revision() -> None:
     movable = builders.workload(replicas=2, failover="available")
     shop = Shop(workload=movable)

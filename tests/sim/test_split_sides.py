@@ -128,6 +128,7 @@ def test_former_primary_that_boots_first_does_not_roll_the_data_back(seed):
     assert sold <= rows_on(simulation, writer(simulation))
 
 
+@pytest.mark.long
 def test_strict_copy_is_not_promoted_without_its_lease():
     simulation = site(fault("kill", "n1@47s-90s"), failover="strict").run(140.0)
     assert not missing_rows(simulation)
@@ -135,6 +136,7 @@ def test_strict_copy_is_not_promoted_without_its_lease():
 
 
 @pytest.mark.parametrize("seed", range(12, 0, -1))
+@pytest.mark.long
 def test_devices_agree_on_the_lease_holder_and_its_term_after_a_split(seed):
     cut = split("n1", until=80.0 + 1.3 * seed)
     simulation = site(cut, devices=3, failover="strict", seed=seed, lease=30.0).run(115.0)
@@ -142,6 +144,7 @@ def test_devices_agree_on_the_lease_holder_and_its_term_after_a_split(seed):
 
 
 @pytest.mark.parametrize(("seed", "claim_at"), [(1, 93.0), (2, 93.0), (3, 0.0), (4, 0.0)])
+@pytest.mark.long
 def test_callers_return_only_after_the_losing_original_has_stopped(seed, claim_at, monkeypatch):
     """They are still connected to it, so it would acknowledge writes that are then set aside."""
     (db,) = database("available").workloads
@@ -172,6 +175,7 @@ def test_callers_return_only_after_the_losing_original_has_stopped(seed, claim_a
 
 
 @pytest.mark.parametrize(("lone", "connected"), [("n1", "n2"), ("n2", "n1")])
+@pytest.mark.long
 def test_clients_of_a_pair_stay_on_the_side_that_reached_the_gateway(lone, connected):
     shop = Site(site(split(lone, network.GATEWAY, "client")).run(3.0))
     shop.set_address(ADDRESS)

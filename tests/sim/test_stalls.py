@@ -93,6 +93,7 @@ def test_further_stalls_cause_no_reports():
 @pytest.mark.parametrize(
     ("kind", "seconds"), [("crash", 2.5), ("kill", 0.1), ("kill", 20), ("stall", 7), ("stall", 40)]
 )
+@pytest.mark.long
 def test_real_failures_do_not_slow_down_the_next_failover(kind, seconds):
     site = new_site()
     suffer(site, kind, "n3", seconds, then=60)  # a repeated event is dropped for a minute

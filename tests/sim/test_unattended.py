@@ -50,6 +50,7 @@ def test_a_primary_with_the_clients_wins_a_split_soon_after_its_boot() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shop", ["cabled-pair", "pair", "three", "three-strict"])
+@pytest.mark.long
 def test_the_checks_fail_without_takeovers(shop: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(standby, "_may_take_over", lambda *_: False)
     assert "outage" in scenario.play_script(shop, "power:db:80").codes

@@ -12,6 +12,8 @@ from edge.image.content import pruning, recipe, wheels
 ROOT = Path(__file__).parents[4]
 NOT_ON_DEVICES = ("hub", "edge/ctl", "edge/lab", "edge/image", "edge/manifest")
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def venv(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -52,7 +54,6 @@ def test_has_the_python_link_and_the_edge_node_script(venv):
     assert "from node.entry_point import main" in script
 
 
-@pytest.mark.long
 def test_installs_from_site_packages_without_a_clone(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
     with zipfile.ZipFile(wheels.build_wheel(ROOT, tmp_path)) as wheel:
