@@ -15,6 +15,8 @@ SHUTDOWN_GRACE = 600.0
 """Seconds for which a device that was shut down cleanly is expected back."""
 CHECKING = "checking whether another device has newer data"
 DAMAGED = "is damaged, because its files were changed after the last sync"
+BRIEF_ISOLATION = 5.0
+"""Seconds. If each pause of a third device restarted the wait, the takeover might never come."""
 
 
 class OriginalTracker(Struct, kw_only=True):
@@ -25,9 +27,13 @@ class OriginalTracker(Struct, kw_only=True):
     writes_ended_at: float | None
     """Like `lost_at`, but a device that returns and does not start the replicas does not count."""
     holder: str = ""
+    _isolated_since: float = float("inf")
 
     def observe(self, inputs: UnitInput, copy: Snapshot | None) -> None:
         """Track when the original was lost. An isolated device cannot know that."""
+        was_isolated = inputs.now - self._isolated_since >= BRIEF_ISOLATION
+        since = min(self._isolated_since, inputs.now)
+        self._isolated_since = since if inputs.is_isolated else float("inf")
         holders = (e for e in inputs.peers if e.notice.role in {"primary", "released"})
         holder = max(holders, key=lambda each: (each.is_present, each.notice.rank), default=None)
         self.holder = holder.device if holder else self.holder
@@ -39,7 +45,7 @@ class OriginalTracker(Struct, kw_only=True):
         elif holder and holder.is_present and holder.notice.generation >= newest:
             self.lost_at = None
             self.writes_ended_at = self.writes_ended_at if holder.notice.is_checking else None
-        elif inputs.is_isolated:
+        elif was_isolated:
             self.lost_at = self.writes_ended_at = inputs.now
         elif self.writes_ended_at is None:
             # Slow detection must neither prolong the wait nor age the copy beyond ``max_lag``.

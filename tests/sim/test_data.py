@@ -104,6 +104,16 @@ def test_slow_detection_does_not_delay_a_takeover():
 
 
 @pytest.mark.long
+@pytest.mark.long
+@pytest.mark.parametrize(("healed_at", "waits_from"), [(72, 60), (78, 78)])
+def test_only_a_lasting_isolation_of_the_standby_restarts_its_wait(healed_at, waits_from):
+    cuts = (faults.parse_link_cut(e, NODES) for e in ("broker@30s", f"n2-n3@70s-{healed_at}s"))
+    simulation = simulate(*cuts, fault("kill", "n1@60s"), until=110.0)
+    lines = [each for each in simulation.trace.lines if each.at > 60]
+    promoted_at = next(each.at for each in lines if each.kind == "replication")
+    assert 0 < promoted_at - (waits_from + SETTINGS.failover_after) < 5
+
+
 def test_device_that_returns_in_time_loses_nothing():
     simulation = simulate(fault("kill", "n1@57s-65s"), until=100.0)
     assert (running(simulation), missing_rows(simulation), diverged(simulation)) == (
