@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 NODES = ("n1", "n2", "n3")
 LEASE = 10
+MOVE_FAILED = 6
 TIMED_OUT = 7
 REPLICATED = f"""
 volumes = ["data:{postgres_image.DATA}"]
@@ -31,6 +32,7 @@ every = "*"
 CANARY = """
 [rollout]
 waves = ["role=canary", "100%"]
+max_unavailable = "100%"
 healthy_for = "20m"
 progress_deadline = "30m"
 """
@@ -135,22 +137,26 @@ def test_canary_that_loses_its_device_after_a_migration_keeps_its_revision(site:
 
 
 def test_drain_loses_nothing_although_each_daemon_restarts(site: Lab) -> None:
+    """A target that restarts during the last sync cancels the move, which the command reports."""
     deploy(site, REPLICATED)
     with checked_writers(site) as log, ThreadPoolExecutor() as pool:
         for first in range(3):
             source = log.wait_for_write().node
             target = log.database.standby()
-            drain = pool.submit(site.edgectl, "node", "drain", source, "--wait", "--timeout=4m")
+            command = ("node", "drain", source, "--wait", "--timeout=4m")
+            drain = pool.submit(site.edgectl, *command, code=None)
             wait_for_shutdown(log, source)
             assert not drain.done()
             machines = [source, target, "hub", *(set(NODES) - {source, target})]
             for machine in machines[first:] + machines[:first]:
                 site.lab("restart", machine)
-            drain.result()
-            assert not site.containers(source, "shop")
-            log.wait_for_write(besides=source)
+            code = drain.result().returncode
+            has_moved = log.wait_for_write().node != source
+            assert code == (0 if has_moved else MOVE_FAILED)
+            assert bool(site.containers(source, "shop")) != has_moved
             assert not log.database.missing_rows()
             site.edgectl("node", "uncordon", source)
+    assert len({each.node for each in log.last_writes}) > 1
 
 
 def wait_for_shutdown(log: WriterLog, node: str) -> None:
