@@ -52,6 +52,7 @@ class Move(Struct, kw_only=True):
     _round: int = 0
     _copies: int = 0
     _is_copied: bool = False
+    _has_started_again: bool = False
     _began_at: float = 0.0
     _updating_since: float | None = None
     _next_at: float = 0.0
@@ -82,7 +83,11 @@ class Move(Struct, kw_only=True):
 
     def record(self, result: OrderResult, now: float, name: str) -> None:
         """Record the end of a sync; ``name`` is the target's."""
-        if self.is_stopping and result.problem:
+        if self.is_stopping and result.problem and self._may_start_again(now):
+            self._has_started_again = True
+            self.is_stopping = False
+            self._reject_target(result.problem)
+        elif self.is_stopping and result.problem:
             self.problem = f"{name}: {result.problem}"
         elif self.is_stopping:
             self.snapshot = result.snapshot
@@ -93,6 +98,11 @@ class Move(Struct, kw_only=True):
             self._is_copied = now - self._began_at <= QUICK_COPY or self._copies >= MAX_COPIES
             self._next_at = now + RECOPY_AFTER
             self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
+
+    def _may_start_again(self, now: float) -> bool:
+        """Allow a drain one more stop: its target may have restarted, or been drained too."""
+        is_drain = self.goal.cause == "request" and not self.goal.target
+        return is_drain and not (self._has_started_again or self.is_overdue(now))
 
     def _choose_target(self, inputs: UnitInput, targets: tuple[str, ...]) -> None:
         untried = [each for each in targets if each not in self._errors]

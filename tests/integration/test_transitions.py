@@ -137,7 +137,7 @@ def test_canary_that_loses_its_device_after_a_migration_keeps_its_revision(site:
 
 
 def test_drain_loses_nothing_although_each_daemon_restarts(site: Lab) -> None:
-    """A target that restarts during the last sync cancels the move, which the command reports."""
+    """Restarts during the last sync can cancel the move, which the command must report."""
     deploy(site, REPLICATED)
     with checked_writers(site) as log, ThreadPoolExecutor() as pool:
         for first in range(3):

@@ -268,8 +268,9 @@ def test_drains_lose_nothing(failover, replicate):
         [],
         set(),
     )
-    first, second, third = simulation.container_runs
-    assert max(second.began_at - first.ended_at, third.began_at - second.ended_at) < 6
+    runs = simulation.container_runs
+    assert len(runs) <= 4  # n2 stops once in vain if n3 learns of its own drain too late
+    assert max(new.began_at - old.ended_at for old, new in itertools.pairwise(runs)) < 6
 
 
 @pytest.mark.parametrize("failover", MODES)
