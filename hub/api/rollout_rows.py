@@ -16,7 +16,7 @@ from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
-from hub.placement.assignments import CurrentPlacement
+from hub.placement.inputs import CurrentPlacement
 from hub.rollouts import units
 from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import Phase, RolloutProgress, RolloutReplica, RolloutStep

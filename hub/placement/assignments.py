@@ -22,99 +22,31 @@ from types import MappingProxyType
 import msgspec
 from msgspec import Struct, field
 
-from edge import documents
-from edge.documents import Assignment, Deployment, Report, Voters, schemas
-from edge.documents.upgrades import UpgradePermit
+from edge.documents import Assignment, Deployment, schemas
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of, workload_of
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.renames import outline_revision
-from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.revisions import RevisionHistory
-from hub.placement import colocation, fencing, kept_revisions, moves, offline_sites, successors
+from hub.placement import colocation, kept_revisions, moves, offline_sites, successors
 from hub.placement.colocation import TakenOverReplicas
+from hub.placement.fenced_moves import find_fenced_replicas
+from hub.placement.inputs import (
+    CurrentPlacement,
+    DesiredPlacement,
+    PreviousPlacements,
+    ReplicaOwner,
+    ReplicaOwners,
+    outgoing_spec,
+    target_spec,
+)
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
 
 NO_TAKEOVERS: TakenOverReplicas = MappingProxyType({})
-PreviousPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
-
-
-class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
-    """The device that owns a replica; ``term`` is a counter that rises with each new owner."""
-
-    node: NodeName
-    term: int
-
-
-ReplicaOwners = Mapping[Slot, ReplicaOwner]
-
-
-class DesiredPlacement(Struct, frozen=True, kw_only=True):
-    """The signed deployments, and the devices that the scheduler chose for their replicas."""
-
-    deployments: Mapping[str, Deployment]
-    places: Mapping[Slot, NodeName]
-    generation: int
-    """The fleet's generation number. The root key raises it to invalidate earlier assignments."""
-    term: int = 1
-    """The leader hub's election term, a number that increases with each new leader."""
-    stale_terms: frozenset[int] = frozenset()
-    """Leader election terms that are outdated; assignments from them must be signed again."""
-    rolling: frozenset[str] = frozenset()
-    """Deployments that use a rollout; their replicas move only when they must."""
-    previous: Mapping[str, Deployment] = field(default_factory=dict)
-    """The previous revision of each deployment whose rollout is still in progress."""
-    superseded: RevisionsByKey = field(default_factory=dict)
-    """The other old revisions of those deployments, which replicas may still run."""
-    history: RevisionHistory = field(default_factory=RevisionHistory)
-    versions: Mapping[Slot, int] = field(default_factory=dict)
-    """The revision that each replica in a rollout should run; 0 if it must not start yet."""
-    exported: frozenset[str] = frozenset()
-    """IDs of the devices that get a new assignment for an offline bundle."""
-    refills: Mapping[Slot, NodeName] = field(default_factory=dict)
-    """Replicas that move into an empty rollout wave (`hub.rollouts.empty_waves`)."""
-    permits: Mapping[str, UpgradePermit] = field(default_factory=dict)
-    """The permits for an upgrade, by device name."""
-
-
-class CurrentPlacement(Struct, frozen=True, kw_only=True):
-    """The current state: each device's assigned replicas and status, and each replica's owner."""
-
-    fleet: str
-    statuses: Mapping[NodeName, DeviceStatus]
-    last: Mapping[str, Assignment]
-    """The last list of replicas (assignment) that the hub signed for each device, by device ID."""
-    slot_owners: ReplicaOwners
-    """The device that owns or last owned each replica, except replicas bound to one device.
-
-    Unscheduled replicas stay listed, so that their takeover counters never decrease.
-    """
-    seq_floors: Mapping[str, int] = field(default_factory=dict)
-    """The sequence number of each device's last assignment, where that assignment is damaged."""
-    taken_over: TakenOverReplicas = field(default_factory=dict)
-    """The replicas that failed over between devices and that the hub has not recorded yet."""
-    reported_terms: Mapping[Slot, int] = field(default_factory=dict)
-    """The highest takeover counter (term) reported for each replica."""
-    plans: Mapping[str, documents.Plan] = field(default_factory=dict)
-    """The last failover plan that the hub signed for each site."""
-    voters: Mapping[str, Voters] = field(default_factory=dict)
-    """The quorum members of each site, which grant the leases for at-most-once replicas."""
-    handed_over: frozenset[Slot] = frozenset()
-    """Replicas of drained devices that their neighbours will take over."""
-    reports: Iterable[Report] = ()
-    """The last report of each device, including revoked and replaced ones."""
-    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
-    """The last finished run of each job that is between two devices, so that none reports it."""
-    lease_ends: Mapping[Slot, float] = field(default_factory=dict)
-    """When the lease of a revoked device has surely ended, for each replica that waits for it."""
-    in_transit: frozenset[Slot] = frozenset()
-    """The waiting replicas that were assigned until their move began."""
-    now: float = 0.0
 
 
 class AssignmentChanges(Struct, frozen=True, kw_only=True):
@@ -154,7 +86,7 @@ def compute_assignment_changes(
     to_fence = {
         s: node for s, node in places.items() if not _follows_data(desired, current, s, node)
     }
-    waiting, lease_ends = _fenced_slots(desired, current, previous, known_owners, to_fence)
+    waiting, lease_ends = find_fenced_replicas(desired, current, previous, known_owners, to_fence)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
     for slot in _replicas_away_from_data(desired, current, owners):
@@ -170,7 +102,7 @@ def compute_assignment_changes(
     finished_runs = {
         slot: ended
         for slot in {*waiting, *current.finished_runs} - places.keys()
-        if _spec_for(desired, slot) and (ended := _last_finished_run(current, previous, slot))
+        if target_spec(desired, slot) and (ended := _last_finished_run(current, previous, slot))
     }
     return AssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
@@ -263,7 +195,7 @@ def _revert_causeless_moves(
         if slot in current.handed_over or not may_leave:
             places[slot] = holder
         if node and slot not in desired.places:
-            spec = _old_spec(desired, slot, place.version)
+            spec = outgoing_spec(desired, slot, place.version)
             plan = current.plans.get(node.site)
             if device := kept_revisions.device_with_data(spec, place, node, plan):
                 places[slot] = device
@@ -321,7 +253,7 @@ def _may_leave(
         return False
     if slot in desired.places:
         return True
-    old_spec = _old_spec(desired, slot, place.version)
+    old_spec = outgoing_spec(desired, slot, place.version)
     return moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
@@ -358,7 +290,7 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     removed = {
         slot: old
         for slot in places
-        if (old := _old_spec(desired, slot, desired.versions.get(slot, 0)))
+        if (old := outgoing_spec(desired, slot, desired.versions.get(slot, 0)))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
@@ -400,23 +332,6 @@ def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Depl
 
 def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
     return deployment is None or workload.name not in deployment.workloads_by_name
-
-
-def _old_spec(desired: DesiredPlacement, slot: str, version: int) -> moves.WorkloadSpec | None:
-    """Return a replica's deployment and workload before an unfinished rollout, if any."""
-    previous = desired.previous.get(deployment_of(slot))
-    return replica_spec(slot, version, desired.superseded, previous) if previous else None
-
-
-def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
-    """Return a replica's deployment and workload, at the revision that it should run."""
-    spec = moves.find_replica_spec(desired.deployments, slot)
-    version = desired.versions.get(slot)
-    if spec is None or (version and version != spec[0].version):
-        spec = _old_spec(desired, slot, version or 0) or spec
-    if spec is None or version is None:
-        return spec
-    return msgspec.structs.replace(spec[0], version=version), spec[1]
 
 
 def _holder(owners: ReplicaOwners, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]) -> NodeName:
@@ -473,7 +388,7 @@ def _replicas_away_from_data(
     away = []
     for slot, owner in owners.items():
         reports = index.for_replica(slot) if owner.term == 1 else ()
-        spec = _spec_for(desired, slot) if reports else None
+        spec = target_spec(desired, slot) if reports else None
         device = current.statuses.get(owner.node)
         if spec is None or device is None:
             continue
@@ -485,117 +400,6 @@ def _replicas_away_from_data(
         if missing and replicated.find_holders(reports, slot, missing):
             away.append(slot)
     return away
-
-
-def _fenced_slots(
-    desired: DesiredPlacement,
-    current: CurrentPlacement,
-    previous: PreviousPlacements,
-    owners: ReplicaOwners,
-    places: Mapping[Slot, NodeName],
-) -> tuple[dict[Slot, tuple[NodeName, str]], dict[Slot, float]]:
-    """Return `AssignmentChanges.waiting`, and the ends of revoked devices' leases."""
-    lease_ends = {}
-    waiting: dict[Slot, tuple[NodeName, str]] = {}
-    fences = fencing.FencingInput(
-        statuses=current.statuses,
-        last=current.last,
-        plans=current.plans,
-        voters=current.voters,
-        reports=current.reports,
-    )
-    for slot, node in places.items():
-        if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
-            continue
-        leases = []
-        # A replica outlasts its predecessors only once: their site may be offline at a later move.
-        is_new = slot not in previous and slot not in current.in_transit
-        awaited = _own_lease(desired, current, owners, slot, node)
-        awaited |= _predecessor_leases(desired, current, owners, slot, node) if is_new else {}
-        for former, lease in awaited.items():
-            owner = owners[former]
-            is_lost = fencing.is_lost_neighbour(fences, owner.node, node)
-            if is_lost and _stays_strict(desired, slot, current.statuses[owner.node]):
-                continue
-            if why := fencing.fencing_wait_reason(
-                fences, former, owner.node, node, term=owner.term
-            ):
-                waiting[slot] = (node, why if former == slot else f"replaces {former}, and {why}")
-            elif fencing.may_have_unreported_copy(fences, former, owner.node, node):
-                leases.append(max(fencing.EXTENDED_LEASE_WAIT, lease))
-        if leases and slot not in waiting:
-            lease_ends[slot] = current.lease_ends.get(slot, current.now + max(leases))
-            if current.now < lease_ends[slot]:
-                waiting[slot] = (
-                    node,
-                    "waits until the lease of a revoked or lost device has ended",
-                )
-    if not waiting:
-        return waiting, lease_ends
-    arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
-    waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
-    return waiting, lease_ends
-
-
-def _stays_strict(desired: DesiredPlacement, slot: Slot, holder: DeviceStatus) -> bool:
-    """Return whether a replica needs its lease in every revision that either device may run."""
-    reported = [each.version for each in holder.replicas if each.slot == slot]
-    if not reported or not all(_stored_spec(desired, slot, each) for each in reported):
-        return False
-    stored = (each.document.version for each in desired.history.revisions(deployment_of(slot)))
-    later = (_stored_spec(desired, slot, each) for each in stored if each >= min(reported))
-    specs = (*later, _spec_for(desired, slot), moves.find_replica_spec(desired.previous, slot))
-    return all(each[1].failover == "strict" for each in specs if each)
-
-
-def _is_moving(owners: ReplicaOwners, slot: Slot, node: NodeName) -> bool:
-    return slot in owners and owners[slot].node != node
-
-
-def _own_lease(
-    desired: DesiredPlacement,
-    current: CurrentPlacement,
-    owners: ReplicaOwners,
-    slot: Slot,
-    node: NodeName,
-) -> dict[Slot, float]:
-    """Return the lease length of an arriving replica's old copy, if that may be ``strict``."""
-    if not _is_moving(owners, slot, node):
-        return {}
-    specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
-    if holder := current.statuses.get(owners[slot].node):
-        versions = [each.version for each in holder.replicas if each.slot == slot]
-        versions += [e.version for e in holder.assigned_replicas(current.last) if e.slot == slot]
-        specs += [_stored_spec(desired, slot, version) for version in versions]
-    strict = [each[1].lease for each in specs if each and each[1].failover == "strict"]
-    return {slot: max(strict)} if strict else {}
-
-
-def _predecessor_leases(
-    desired: DesiredPlacement,
-    current: CurrentPlacement,
-    owners: ReplicaOwners,
-    slot: Slot,
-    node: NodeName,
-) -> dict[Slot, float]:
-    """Return the lease lengths of a replica's predecessors at other sites."""
-    leases: dict[Slot, float] = {}
-    spec = _spec_for(desired, slot)
-    if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
-        return leases
-    predecessors = successors.stored_predecessors(slot, spec, desired.history)
-    if slot not in owners:
-        devices = (each for each in current.statuses.values() if each.site in current.voters)
-        predecessors |= successors.pruned_predecessors(slot, spec, desired.history, devices)
-    for former in sorted(predecessors.keys() & owners.keys()):
-        holder = current.statuses.get(owners[former].node)
-        if holder and holder.site != current.statuses[node].site:
-            leases[former] = predecessors[former]
-    return leases
-
-
-def _stored_spec(desired: DesiredPlacement, slot: Slot, version: int) -> moves.WorkloadSpec | None:
-    return replica_spec(slot, 0, {}, desired.history.deployment(deployment_of(slot), version))
 
 
 def _drop_predecessors(
@@ -620,7 +424,7 @@ def _drop_predecessors(
         )
         for slot, node in places.items()
         if "@" not in slot and deployment_of(slot) in desired.previous
-        if (spec := _spec_for(desired, slot)) and spec[1].failover == "strict"
+        if (spec := target_spec(desired, slot)) and spec[1].failover == "strict"
     )
     return {slot: node for slot, node in places.items() if slot not in replaced}
 
@@ -630,7 +434,7 @@ def _replicas_by_node(
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
-        spec = _spec_for(desired, slot)
+        spec = target_spec(desired, slot)
         if spec is None:
             continue
         place = ReplicaPlace(
@@ -656,7 +460,7 @@ def _with_finished_runs(
     A device that has the job already keeps its value. Otherwise every run would need a new
     assignment.
     """
-    spec = _spec_for(desired, Slot(place.slot))
+    spec = target_spec(desired, Slot(place.slot))
     if spec is None or spec[1].run is None:
         return place
     nodes = previous.get(Slot(place.slot), {})
@@ -689,7 +493,7 @@ def _kept_during_drain(
         for node, place in sorted(nodes.items()):
             if target == node or not _is_requested(desired, slot, place.version):
                 continue
-            spec = _spec_for(desired, slot)
+            spec = target_spec(desired, slot)
             status = current.statuses.get(node)
             is_staged = place.deployment in desired.rolling
             if moves.stays_until_replaced(spec, place, status, successor, is_staged=is_staged):
@@ -699,7 +503,10 @@ def _kept_during_drain(
 
 def _is_requested(desired: DesiredPlacement, slot: Slot, version: int) -> bool:
     """Return whether the scheduled revision has a replica, or an unfinished rollout keeps it."""
-    specs = (moves.find_replica_spec(desired.deployments, slot), _old_spec(desired, slot, version))
+    specs = (
+        moves.find_replica_spec(desired.deployments, slot),
+        outgoing_spec(desired, slot, version),
+    )
     return any(each and moves.is_site_selected(each, slot) for each in specs)
 
 

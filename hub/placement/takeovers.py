@@ -22,8 +22,8 @@ from edge.placement import slot_kinds
 from edge.trust import Ledger
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.placement import colocation, moves
-from hub.placement.assignments import ReplicaOwner, ReplicaOwners
 from hub.placement.colocation import TakenOverReplicas
+from hub.placement.inputs import ReplicaOwner, ReplicaOwners
 from hub.placement.moves import DeploymentsToSchedule
 
 NOT_RUNNING_REPLICA_STATES = frozenset({"waiting", "stopping"})

@@ -22,7 +22,7 @@ from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, kept_revisions, moves
-from hub.placement.assignments import CurrentPlacement
+from hub.placement.inputs import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
 from hub.rollouts.needs import with_dependencies

@@ -32,7 +32,7 @@ from edge.names import Slot
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from hub.fleet import revisions
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutProgress

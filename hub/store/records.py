@@ -11,7 +11,7 @@ from edge.names import Slot
 from edge.trust import Accepted
 from hub.fleet.revisions import RevisionHistory, is_temporary, revision_kept_for_rollback
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
 

@@ -26,7 +26,7 @@ from edge.mqtt.messages import Question
 from edge.names import NodeName, Slot
 from edge.text_utils import join_truncated
 from hub.fleet.document_cache import DocumentCache
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.store.unknown_devices import UnknownDevices
 
 REQUEST_TIMEOUT = 60.0

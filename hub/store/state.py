@@ -27,8 +27,8 @@ from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.viewers import ReadOnlyCertificates
-from hub.placement.assignments import ReplicaOwner
 from hub.placement.gateways import RelayAddress
+from hub.placement.inputs import ReplicaOwner
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import manager, outcomes
 from hub.rollouts.health_reports import (

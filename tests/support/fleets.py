@@ -9,7 +9,7 @@ from edge.trust import Ledger
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache
-from hub.placement.assignments import CurrentPlacement, DesiredPlacement
+from hub.placement.inputs import CurrentPlacement, DesiredPlacement
 from tests.support import builders
 from tests.support.builders import NOW, Device
 

@@ -20,7 +20,7 @@ from hub.intake.mqtt import (
     MessageEffects,
     MessageHandler,
 )
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.store.state import HubState
 from tests.hub.fleet.test_neighbours import heartbeats_of
 from tests.support import builders, rollout_hub

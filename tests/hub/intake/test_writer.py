@@ -12,7 +12,7 @@ from hub import daemon
 from hub.intake import adoption, work_queue
 from hub.intake.writer import BatchSender, StateWriter
 from hub.keys import identity
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import builders, offline_hub, rollout_hub

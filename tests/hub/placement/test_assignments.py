@@ -7,7 +7,8 @@ from edge.model import Run
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments
-from hub.placement.assignments import AssignmentChanges, DesiredPlacement, ReplicaOwner
+from hub.placement.assignments import AssignmentChanges
+from hub.placement.inputs import DesiredPlacement, ReplicaOwner
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, desired, places_of, received_report, statuses_of

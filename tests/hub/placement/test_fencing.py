@@ -11,7 +11,7 @@ from edge.model import Held, Neighbour
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from node.lease.protocol import EXTENDED_LEASE_MAX
 from tests.support import builders as a
 from tests.support.fleets import current_placement, desired, received_report, statuses_of

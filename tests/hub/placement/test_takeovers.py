@@ -10,8 +10,9 @@ from edge.trust import Accepted, Ledger, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
-from hub.placement.assignments import AssignmentChanges, ReplicaOwner
+from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
+from hub.placement.inputs import ReplicaOwner
 from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import HubState
 from tests.support import builders

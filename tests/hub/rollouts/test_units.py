@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.rollouts import units
 from hub.rollouts.models import RolloutReplica
 from hub.rollouts.units import DeploymentRolloutReplicas, RolloutSpec

@@ -10,7 +10,7 @@ from edge.model import Held
 from edge.mqtt.events import MqttMessage
 from edge.telemetry.series import SeriesPoint
 from edge.units import DAY, HOUR, MIB
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.series import batch_queue, database
 from hub.series.service import STARTUP_GRACE, SeriesService
 from tests.support import builders as a

@@ -16,7 +16,7 @@ from edge.errors import StoreError
 from edge.events.query import EventFilter
 from hub.fleet.document_cache import CachedDocument
 from hub.keys.enrolment import IssuedCertificate
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports, SignedHealthReport
 from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutProgress

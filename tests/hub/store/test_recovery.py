@@ -5,7 +5,7 @@ from edge.documents import kinds
 from edge.model import Held
 from edge.names import NodeName, Slot
 from hub.fleet.document_cache import DocumentCache
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.store import recovery
 from hub.store.recovery import (
     DEVICES_ASKED_PER_DOCUMENT,

@@ -1,5 +1,5 @@
 from edge.names import NodeName, Slot
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.inputs import ReplicaOwner
 from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutProgress
 from hub.store import records, state

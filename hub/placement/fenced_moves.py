@@ -1,0 +1,126 @@
+"""Finds the ``strict`` replicas that stay unassigned while they move (`hub.placement.fencing`)."""
+
+from collections.abc import Mapping
+
+from edge.names import NodeName, Slot, deployment_of, parts_of
+from edge.placement.replica_revisions import replica_spec
+from hub.fleet.devices import DeviceStatus
+from hub.placement import colocation, fencing, moves, successors
+from hub.placement.inputs import (
+    CurrentPlacement,
+    DesiredPlacement,
+    PreviousPlacements,
+    ReplicaOwners,
+    target_spec,
+)
+
+
+def find_fenced_replicas(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    owners: ReplicaOwners,
+    places: Mapping[Slot, NodeName],
+) -> tuple[dict[Slot, tuple[NodeName, str]], dict[Slot, float]]:
+    """Return `AssignmentChanges.waiting`, and the ends of revoked devices' leases."""
+    lease_ends = {}
+    waiting: dict[Slot, tuple[NodeName, str]] = {}
+    fences = fencing.FencingInput(
+        statuses=current.statuses,
+        last=current.last,
+        plans=current.plans,
+        voters=current.voters,
+        reports=current.reports,
+    )
+    for slot, node in places.items():
+        if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
+            continue
+        leases = []
+        # A replica outlasts its predecessors only once: their site may be offline at a later move.
+        is_new = slot not in previous and slot not in current.in_transit
+        awaited = _own_lease(desired, current, owners, slot, node)
+        awaited |= _predecessor_leases(desired, current, owners, slot, node) if is_new else {}
+        for former, lease in awaited.items():
+            owner = owners[former]
+            is_lost = fencing.is_lost_neighbour(fences, owner.node, node)
+            if is_lost and _stays_strict(desired, slot, current.statuses[owner.node]):
+                continue
+            if why := fencing.fencing_wait_reason(
+                fences, former, owner.node, node, term=owner.term
+            ):
+                waiting[slot] = (node, why if former == slot else f"replaces {former}, and {why}")
+            elif fencing.may_have_unreported_copy(fences, former, owner.node, node):
+                leases.append(max(fencing.EXTENDED_LEASE_WAIT, lease))
+        if leases and slot not in waiting:
+            lease_ends[slot] = current.lease_ends.get(slot, current.now + max(leases))
+            if current.now < lease_ends[slot]:
+                waiting[slot] = (
+                    node,
+                    "waits until the lease of a revoked or lost device has ended",
+                )
+    if not waiting:
+        return waiting, lease_ends
+    arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
+    waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
+    return waiting, lease_ends
+
+
+def _stays_strict(desired: DesiredPlacement, slot: Slot, holder: DeviceStatus) -> bool:
+    """Return whether a replica needs its lease in every revision that either device may run."""
+    reported = [each.version for each in holder.replicas if each.slot == slot]
+    if not reported or not all(_stored_spec(desired, slot, each) for each in reported):
+        return False
+    stored = (each.document.version for each in desired.history.revisions(deployment_of(slot)))
+    later = (_stored_spec(desired, slot, each) for each in stored if each >= min(reported))
+    specs = (*later, target_spec(desired, slot), moves.find_replica_spec(desired.previous, slot))
+    return all(each[1].failover == "strict" for each in specs if each)
+
+
+def _is_moving(owners: ReplicaOwners, slot: Slot, node: NodeName) -> bool:
+    return slot in owners and owners[slot].node != node
+
+
+def _own_lease(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: ReplicaOwners,
+    slot: Slot,
+    node: NodeName,
+) -> dict[Slot, float]:
+    """Return the lease length of an arriving replica's old copy, if that may be ``strict``."""
+    if not _is_moving(owners, slot, node):
+        return {}
+    specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
+    if holder := current.statuses.get(owners[slot].node):
+        versions = [each.version for each in holder.replicas if each.slot == slot]
+        versions += [e.version for e in holder.assigned_replicas(current.last) if e.slot == slot]
+        specs += [_stored_spec(desired, slot, version) for version in versions]
+    strict = [each[1].lease for each in specs if each and each[1].failover == "strict"]
+    return {slot: max(strict)} if strict else {}
+
+
+def _predecessor_leases(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: ReplicaOwners,
+    slot: Slot,
+    node: NodeName,
+) -> dict[Slot, float]:
+    """Return the lease lengths of a replica's predecessors at other sites."""
+    leases: dict[Slot, float] = {}
+    spec = target_spec(desired, slot)
+    if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
+        return leases
+    predecessors = successors.stored_predecessors(slot, spec, desired.history)
+    if slot not in owners:
+        devices = (each for each in current.statuses.values() if each.site in current.voters)
+        predecessors |= successors.pruned_predecessors(slot, spec, desired.history, devices)
+    for former in sorted(predecessors.keys() & owners.keys()):
+        holder = current.statuses.get(owners[former].node)
+        if holder and holder.site != current.statuses[node].site:
+            leases[former] = predecessors[former]
+    return leases
+
+
+def _stored_spec(desired: DesiredPlacement, slot: Slot, version: int) -> moves.WorkloadSpec | None:
+    return replica_spec(slot, 0, {}, desired.history.deployment(deployment_of(slot), version))

@@ -1,0 +1,109 @@
+"""The desired and the current placement, from which the hub builds the assignments."""
+
+from collections.abc import Iterable, Mapping
+
+import msgspec
+from msgspec import Struct, field
+
+from edge import documents
+from edge.documents import Assignment, Deployment, Report, Voters
+from edge.documents.upgrades import UpgradePermit
+from edge.model import ReplicaPlace
+from edge.names import NodeName, Slot, deployment_of
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.revisions import RevisionHistory
+from hub.placement import moves
+from hub.placement.colocation import TakenOverReplicas
+
+PreviousPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+
+
+class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
+    """The device that owns a replica; ``term`` is a counter that rises with each new owner."""
+
+    node: NodeName
+    term: int
+
+
+ReplicaOwners = Mapping[Slot, ReplicaOwner]
+
+
+class DesiredPlacement(Struct, frozen=True, kw_only=True):
+    """The signed deployments, and the devices that the scheduler chose for their replicas."""
+
+    deployments: Mapping[str, Deployment]
+    places: Mapping[Slot, NodeName]
+    generation: int
+    """The fleet's generation number. The root key raises it to invalidate earlier assignments."""
+    term: int = 1
+    """The leader hub's election term, a number that increases with each new leader."""
+    stale_terms: frozenset[int] = frozenset()
+    """Leader election terms that are outdated; assignments from them must be signed again."""
+    rolling: frozenset[str] = frozenset()
+    """Deployments that use a rollout; their replicas move only when they must."""
+    previous: Mapping[str, Deployment] = field(default_factory=dict)
+    """The previous revision of each deployment whose rollout is still in progress."""
+    superseded: RevisionsByKey = field(default_factory=dict)
+    """The other old revisions of those deployments, which replicas may still run."""
+    history: RevisionHistory = field(default_factory=RevisionHistory)
+    versions: Mapping[Slot, int] = field(default_factory=dict)
+    """The revision that each replica in a rollout should run; 0 if it must not start yet."""
+    exported: frozenset[str] = frozenset()
+    """IDs of the devices that get a new assignment for an offline bundle."""
+    refills: Mapping[Slot, NodeName] = field(default_factory=dict)
+    """Replicas that move into an empty rollout wave (`hub.rollouts.empty_waves`)."""
+    permits: Mapping[str, UpgradePermit] = field(default_factory=dict)
+    """The permits for an upgrade, by device name."""
+
+
+class CurrentPlacement(Struct, frozen=True, kw_only=True):
+    """The current state: each device's assigned replicas and status, and each replica's owner."""
+
+    fleet: str
+    statuses: Mapping[NodeName, DeviceStatus]
+    last: Mapping[str, Assignment]
+    """The last list of replicas (assignment) that the hub signed for each device, by device ID."""
+    slot_owners: ReplicaOwners
+    """The device that owns or last owned each replica, except replicas bound to one device.
+
+    Unscheduled replicas stay listed, so that their takeover counters never decrease.
+    """
+    seq_floors: Mapping[str, int] = field(default_factory=dict)
+    """The sequence number of each device's last assignment, where that assignment is damaged."""
+    taken_over: TakenOverReplicas = field(default_factory=dict)
+    """The replicas that failed over between devices and that the hub has not recorded yet."""
+    reported_terms: Mapping[Slot, int] = field(default_factory=dict)
+    """The highest takeover counter (term) reported for each replica."""
+    plans: Mapping[str, documents.Plan] = field(default_factory=dict)
+    """The last failover plan that the hub signed for each site."""
+    voters: Mapping[str, Voters] = field(default_factory=dict)
+    """The quorum members of each site, which grant the leases for at-most-once replicas."""
+    handed_over: frozenset[Slot] = frozenset()
+    """Replicas of drained devices that their neighbours will take over."""
+    reports: Iterable[Report] = ()
+    """The last report of each device, including revoked and replaced ones."""
+    finished_runs: Mapping[Slot, int] = field(default_factory=dict)
+    """The last finished run of each job that is between two devices, so that none reports it."""
+    lease_ends: Mapping[Slot, float] = field(default_factory=dict)
+    """When the lease of a revoked device has surely ended, for each replica that waits for it."""
+    in_transit: frozenset[Slot] = frozenset()
+    """The waiting replicas that were assigned until their move began."""
+    now: float = 0.0
+
+
+def outgoing_spec(desired: DesiredPlacement, slot: str, version: int) -> moves.WorkloadSpec | None:
+    """Return a replica's deployment and workload before an unfinished rollout, if any."""
+    previous = desired.previous.get(deployment_of(slot))
+    return replica_spec(slot, version, desired.superseded, previous) if previous else None
+
+
+def target_spec(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
+    """Return a replica's deployment and workload, at the revision that it should run."""
+    spec = moves.find_replica_spec(desired.deployments, slot)
+    version = desired.versions.get(slot)
+    if spec is None or (version and version != spec[0].version):
+        spec = outgoing_spec(desired, slot, version or 0) or spec
+    if spec is None or version is None:
+        return spec
+    return msgspec.structs.replace(spec[0], version=version), spec[1]
