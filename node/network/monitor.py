@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from msgspec import Struct, field
 
+from edge import files
 from node.containers import written_files
 from node.containers.network.veth_manager import VethManager
 from node.containers.replica import Container
@@ -21,6 +22,7 @@ INDIRECT_PERIOD_MIN = 25.0
 """Seconds without a direct path that make a problem; a changed address is found sooner."""
 RETRIED_KINDS = frozenset({"dns", "wireguard", "conntrack-full"})
 """Problems that the network manager's next refresh may resolve."""
+IPV6_SYSCTLS = "/proc/sys/net/ipv6/conf/all"
 
 
 class NetworkMonitor(Struct, kw_only=True):
@@ -45,6 +47,7 @@ class NetworkMonitor(Struct, kw_only=True):
             # Aligned with the daemon's other periodic tasks, so the device wakes up once.
             await asyncio.sleep(CHECK_INTERVAL - self.clock() % CHECK_INTERVAL)
             await self.check_containers()
+            self._check_forwarding()
             self._check_paths()
             if self.clock() >= self._probe_at:
                 await self._check_tunnels()
@@ -89,6 +92,25 @@ class NetworkMonitor(Struct, kw_only=True):
             self.agent.on_wrong_network = selected
             self.request_replan()
 
+    def _check_forwarding(self) -> None:
+        """Notice that forwarding was turned off, as by reloading a hardened sysctl.conf.
+
+        IPv6 is only reported: with forwarding, the device may ignore router advertisements.
+        """
+        if self.overlay.needs_forwarding and _is_zero(str(wireguard.IP_FORWARD_SYSCTL)):
+            self.request_refresh()
+        has_containers = any(e.is_running and e.address for e in self.agent.observed.containers)
+        uses_ipv6 = has_containers and _is_zero(f"{IPV6_SYSCTLS}/disable_ipv6")
+        if not (uses_ipv6 and _is_zero(f"{IPV6_SYSCTLS}/forwarding")):
+            self.agent.problems.resolve("ipv6-forwarding")
+            return
+        self.agent.problems.report(
+            "ipv6-forwarding",
+            "IPv6 forwarding is off, so containers and their published ports have only IPv4",
+            f"on {self.agent.device.name}: run `sysctl net.ipv6.conf.all.forwarding=1`",
+            is_limitation=True,
+        )
+
     def _check_paths(self) -> None:
         """Report the peers that only heartbeats reach.
 
@@ -126,3 +148,7 @@ class NetworkMonitor(Struct, kw_only=True):
             "its neighbours are online, but do not answer through the WireGuard tunnels",
             f"allow UDP port {self.overlay.tunnel_port} between the devices of the site",
         )
+
+
+def _is_zero(sysctl: str) -> bool:
+    return files.read_small_file_or_empty(sysctl).strip() == "0"

@@ -73,6 +73,8 @@ class OverlayNetwork:
         self._tunnel = WireGuardInterface(identity.device, identity.wireguard, self.tunnel_port)
         self.lacks_site_ports = False
         """Whether a site-wide port is in use here, or is restricted to other devices."""
+        self.needs_forwarding = False
+        """Whether containers or tunnels depend on IP forwarding."""
         self._is_connected = False
         """Whether the tunnels are needed, and configured."""
         self._announced: dict[str, bytes] | None = None
@@ -122,7 +124,7 @@ class OverlayNetwork:
         if not number or is_alone or not (has_calls or routes.remote_services):
             self._is_connected = False
             self.lacks_site_ports = is_restricted
-            self._report_problem("")
+            self._check_forwarding(is_needed=bool(process_keys))
             return state
         remote_peers = [replace(e, address=self._relay.address(e.address)) for e in routes.peers]
         links = (*peers.tunnel_peers(ledger, numbers, view, routes.routed_services), *remote_peers)
@@ -130,10 +132,10 @@ class OverlayNetwork:
             await self._connect_tunnels(number, links)
         except EdgeError as error:
             self._is_connected = False
-            self._report_problem(str(error))
+            self._report_problem(str(error), "services on other devices", "WireGuard")
             return state
         self._is_connected = True
-        self._report_problem(wireguard.enable_forwarding())
+        self._check_forwarding(is_needed=True)
         view = self._mesh.view  # the owners are read now, so the gossip must not be older
         remotes = peers.remote_replicas(numbers, view, self._slot_owner)
         self._has_all_remotes |= peers.has_heard_from_all(view, view.at - self._started_at)
@@ -296,13 +298,18 @@ class OverlayNetwork:
             self._mesh.withdraw_deferred()
         self._announced = announcements
 
-    def _report_problem(self, problem: str) -> None:
+    def _check_forwarding(self, *, is_needed: bool) -> None:
+        self.needs_forwarding = is_needed
+        problem = wireguard.enable_forwarding() if is_needed else ""
+        self._report_problem(problem, "published ports and services", "IP forwarding")
+
+    def _report_problem(self, problem: str, unreachable: str, broken: str) -> None:
         if problem and problem != self._problem:
             self._agent.emit_event("weak", "network", problem)
         self._problem = problem
         if problem:
-            summary = f"services on other devices are unreachable: {problem}"
-            advice = f"repair WireGuard and IP forwarding on {self._agent.device.name}"
+            summary = f"{unreachable} are unreachable: {problem}"
+            advice = f"repair {broken} on {self._agent.device.name}"
             self._agent.problems.report("wireguard", summary, advice)
         else:
             self._agent.problems.resolve("wireguard")

@@ -50,7 +50,7 @@ def enable_forwarding(sysctl: Path = IP_FORWARD_SYSCTL) -> str:
         if sysctl.read_text().strip() != "1":
             sysctl.write_text("1")
     except OSError as error:
-        problem = f"cannot forward connections to other devices: {error.strerror}"
+        problem = f"cannot forward connections: {error.strerror}"
         return f"{problem}; run `sysctl net.ipv4.ip_forward=1` on this device"
     return ""
 
