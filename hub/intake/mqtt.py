@@ -39,6 +39,7 @@ from hub.store import recovery, unknown_devices
 from hub.store.state import HubState
 from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
+from hub.telemetry.latest import workload_expiries
 
 MAX_STATUS_MESSAGE_BYTES = 256  # bytes
 EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
@@ -374,6 +375,9 @@ class MessageHandler(Struct, kw_only=True):
         if metrics is None:
             return self._refuse("telemetry", "malformed")
         before = self.history.latest(node)
+        if not metrics.workload and (latest := state.reports.get(state.ledger.names[node])):
+            expiries = workload_expiries(latest.report.replicas, state.ledger.deployments)
+            self.history.set_expiries(node, expiries)
         if self.history.record(node, metrics, now):
             self._refuse("telemetry", "too-many-keys")
         is_new = bool(self.history.latest(node).keys() - before.keys())

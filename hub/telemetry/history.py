@@ -13,12 +13,13 @@ from typing import SupportsBytes
 from msgspec import Struct, field
 
 from edge.api.telemetry import Point
+from edge.telemetry.aggregation import SeriesSummary
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
 from edge.telemetry.messages import MetricsMessage
 from edge.units import DAY
 from hub.telemetry import block
 from hub.telemetry.block import UncompressedBlock
-from hub.telemetry.latest import LatestValues, Series
+from hub.telemetry.latest import LatestValues, Series, WorkloadExpiry
 
 RETENTION = DAY
 NETWORK_TRAFFIC_METRICS = ("net_rx_bytes", "net_tx_bytes")
@@ -49,13 +50,13 @@ class _Device(Struct):
     """The hours of metrics that are not compressed yet, by hours since the Unix epoch."""
     packed: dict[int, SupportsBytes] = {}
 
-    def update(self, values: Mapping[str, float], at: float) -> None:
+    def update(self, values: Mapping[str, SeriesSummary], at: float, window: float) -> None:
         """Record current values, and the network throughput that follows from them."""
         self.at = at
-        for key, value in values.items():
-            self.latest.update(key, value, at)
+        for key, summary in values.items():
+            self.latest.update(key, summary, at, window)
             if key in NETWORK_TRAFFIC_METRICS:
-                self.traffic[key] = _update_counter(self.traffic.get(key), at, value)
+                self.traffic[key] = _update_counter(self.traffic.get(key), at, summary.last)
         self.latest.trim()
 
 
@@ -79,7 +80,7 @@ class MetricsHistory:
             return 0
         device = self._devices.setdefault(node, _Device())
         current = device.latest.current()
-        has_room = len(current) < METRICS_PER_DEVICE_MAX
+        has_room = len(device.latest.active_keys()) < METRICS_PER_DEVICE_MAX
         accepted = {key: span for key, span in values.items() if has_room or key in current}
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
@@ -89,9 +90,9 @@ class MetricsHistory:
         if message.is_past:  # a slow sensor's newest value may date from the outage
             for key in accepted.keys() & current.keys():
                 if device.latest.series[key].at < measured_at < now:
-                    device.latest.update(key, accepted[key].last, measured_at)
+                    device.latest.update(key, accepted[key], measured_at, message.window.lasts)
         elif measured_at >= min(device.at, now):
-            device.update({key: span.last for key, span in accepted.items()}, measured_at)
+            device.update(accepted, measured_at, message.window.lasts)
             if not message.workload:
                 device.latest.expire(measured_at)
         self.unsaved_hours.add(hour)
@@ -101,6 +102,10 @@ class MetricsHistory:
         """Record which workloads a device has, each as ``deployment/workload``."""
         if device := self._devices.get(node):
             device.latest.set_workloads(workloads)
+
+    def set_expiries(self, node: str, workloads: Mapping[str, WorkloadExpiry]) -> None:
+        if device := self._devices.get(node):
+            device.latest.workloads = workloads
 
     def latest(self, node: str) -> Mapping[str, float]:
         """Return the newest value of each metric that a device still reports."""

@@ -2,14 +2,20 @@
 
 The hub does not know how often a sensor posts or how often a link allows a message, so it learns
 the interval of each series. Series expire only when the device's own metrics arrive: silence on a
-metered or broken link says nothing about a sensor.
+metered or broken link says nothing about a sensor. Counters and states may be posted only when they
+change, so they are retained.
 """
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, structs
 
+from edge.documents import Deployment
+from edge.model import ReplicaStatus
+from edge.model.metrics import DEFAULT_STALE_AFTER
+from edge.telemetry.aggregation import SeriesSummary
+from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
 from edge.units import DAY
 
 LIFETIME_MIN = 300.0
@@ -19,6 +25,12 @@ LIFETIME_INTERVALS = 2.5
 FORGET_AFTER = 3 * DAY
 """Seconds for which a silent series is remembered; enough to learn a daily job's interval."""
 INACTIVE_SERIES_MAX = 256
+GAP_TOLERANCE = 0.1
+"""The fraction by which equal gaps may differ, besides the rounding to whole messages."""
+REGULARITY_MAX = 8
+"""Limits the score, so that a series that changes its behaviour is soon reclassified."""
+RUNNING_STATES = frozenset({"running", "starting", "pulling", "ready", "unknown"})
+"""Includes updates, and functions between two calls."""
 
 
 class Series(Struct, frozen=True, gc=False, array_like=True):
@@ -31,6 +43,20 @@ class Series(Struct, frozen=True, gc=False, array_like=True):
     interval: float = 0.0
     """The shorter of the last two gaps, so that an outage does not count as the interval."""
     is_expired: bool = False
+    """Whether a value is overdue, on the assumption that the series is periodic."""
+    regularity: int = 1
+    """Rises with equal gaps and falls with unequal ones. The default is for files of 0.4.0."""
+
+    @property
+    def is_periodic(self) -> bool:
+        return self.gap > 0 and self.regularity > 0
+
+
+class WorkloadExpiry(Struct, frozen=True, kw_only=True, gc=False):
+    """The facts about a workload that decide when its custom metrics expire."""
+
+    is_running: bool = True
+    stale_after: float | None = None
 
 
 class LatestValues(Struct):
@@ -38,22 +64,32 @@ class LatestValues(Struct):
 
     series: dict[str, Series] = {}
     removed_workloads: frozenset[str] = frozenset()
+    workloads: Mapping[str, WorkloadExpiry] | None = None
+    """By ``deployment/workload``; None until the device's replicas are known."""
     checked_at: float = 0.0
 
     def current(self) -> dict[str, float]:
-        """Return the values that have not expired, without those of removed workloads."""
+        """Return the values that are still valid, without those of removed workloads."""
         removed = tuple(f"{each}/" for each in self.removed_workloads)
         return {
             key: series.value
             for key, series in self.series.items()
-            if not series.is_expired and not key.startswith(removed)
+            if (not series.is_expired or self._is_retained(key)) and not key.startswith(removed)
         }
 
-    def update(self, key: str, value: float, at: float) -> None:
-        """Record a new value of a series."""
-        before = self.series.get(key) or Series(value, at)
+    def active_keys(self) -> set[str]:
+        """Return the current series that have had a value recently."""
+        return {key for key in self.current() if not self.series[key].is_expired}
+
+    def update(self, key: str, summary: SeriesSummary, at: float, window: float) -> None:
+        """Record a new value, from a message that covers ``window`` seconds."""
+        before = self.series.get(key) or Series(summary.last, at)
         gap = max(0.0, at - before.at)
-        self.series[sys.intern(key)] = Series(value, at, gap, min(gap, before.gap or gap))
+        interval = min(gap, before.gap or gap)
+        regularity = _next_regularity(before, summary, gap, window)
+        self.series[sys.intern(key)] = Series(
+            summary.last, at, gap, interval, regularity=regularity
+        )
 
     def set_workloads(self, workloads: Iterable[str]) -> None:
         """Hide the series of all other workloads, whose last message may still be on its way."""
@@ -66,17 +102,77 @@ class LatestValues(Struct):
             if self.checked_at <= series.at <= now:
                 continue
             age = abs(now - series.at)  # the clock may have been set back
-            if age > FORGET_AFTER:
+            lifetime = self._lifetime(key)
+            if age <= lifetime:
+                continue
+            # A workload that returns to the device must not find its old state there.
+            has_left = _is_custom(key) and self._custom_expiry(key) is None
+            if has_left or (age > FORGET_AFTER and not self._is_retained(key)):
                 del self.series[key]
-            elif age > max(LIFETIME_MIN, LIFETIME_INTERVALS * series.interval):
+            else:
                 self.series[key] = structs.replace(series, is_expired=True)
         self.checked_at = now
 
     def trim(self) -> None:
-        """Forget the oldest series that are not current, if there are too many."""
+        """Forget the oldest inactive series if there are too many, the retained ones last."""
         if len(self.series) <= INACTIVE_SERIES_MAX:
             return
-        inactive = self.series.keys() - self.current().keys()
-        oldest_first = sorted(inactive, key=lambda key: (self.series[key].at, key))
-        for key in oldest_first[:-INACTIVE_SERIES_MAX]:
+        inactive = self.series.keys() - self.active_keys()
+        ordered = sorted(inactive, key=lambda e: (self._is_retained(e), self.series[e].at, e))
+        for key in ordered[:-INACTIVE_SERIES_MAX]:
             del self.series[key]
+
+    def _custom_expiry(self, key: str) -> WorkloadExpiry | None:
+        """Return None for a built-in metric, and for a workload that has left the device."""
+        if not _is_custom(key):
+            return None
+        if self.workloads is None:
+            return WorkloadExpiry()
+        return self.workloads.get(key.rpartition("/")[0])
+
+    def _lifetime(self, key: str) -> float:
+        series = self.series[key]
+        expiry = self._custom_expiry(key)
+        learnt = min(FORGET_AFTER, LIFETIME_INTERVALS * series.interval)
+        if expiry and expiry.stale_after:
+            return max(LIFETIME_MIN, expiry.stale_after, learnt if series.is_periodic else 0.0)
+        return max(LIFETIME_MIN, learnt)
+
+    def _is_retained(self, key: str) -> bool:
+        """Return whether silence means that a value is unchanged, as for a counter or a state."""
+        expiry = self._custom_expiry(key)
+        if expiry is None:
+            return False
+        if key.endswith("_total"):
+            return True
+        return expiry.is_running and not expiry.stale_after and not self.series[key].is_periodic
+
+
+def workload_expiries(
+    replicas: Iterable[ReplicaStatus], deployments: Mapping[str, Deployment]
+) -> dict[str, WorkloadExpiry]:
+    """Return an entry for each workload in a device's report."""
+    expiries = {}
+    for replica in sorted(replicas, key=lambda each: each.state in RUNNING_STATES):
+        deployment = deployments.get(replica.deployment)
+        spec = deployment.workloads_by_name.get(replica.workload) if deployment else None
+        stale_after = spec.stale_after if spec and spec.stale_after != DEFAULT_STALE_AFTER else None
+        expiries[f"{replica.deployment}/{replica.workload}"] = WorkloadExpiry(
+            is_running=replica.state in RUNNING_STATES, stale_after=stale_after
+        )
+    return expiries
+
+
+def _is_custom(key: str) -> bool:
+    return f"/{CUSTOM_METRIC_PREFIX}" in key
+
+
+def _next_regularity(before: Series, summary: SeriesSummary, gap: float, window: float) -> int:
+    """Score a gap. An outage makes two gaps unequal, so an equal one counts twice."""
+    if not before.gap:
+        return 0
+    if {before.value, summary.low, summary.last, summary.high} == {0, 1}:
+        return before.regularity  # a busy switch is in every message, but has no interval
+    if abs(gap - before.gap) <= window + GAP_TOLERANCE * gap:
+        return min(REGULARITY_MAX, before.regularity + 2)
+    return max(-REGULARITY_MAX, before.regularity - 1)

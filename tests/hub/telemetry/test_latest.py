@@ -3,6 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.mqtt.events import MqttMessage
+from edge.telemetry import messages
 from hub.api.routes import Api, ApiInfo
 from hub.telemetry import cost, storage
 from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
@@ -29,11 +31,64 @@ def minutes_with_value(history, minutes, posts):
     return shown
 
 
-@pytest.mark.parametrize("posts", [[0], [0, 1, 2], [0, 1, 2, 100]])
+@pytest.mark.parametrize("posts", [[0, 1, 2], [0, 1, 2, 100], [0, 1, 3, 4, 6]])
 def test_dead_sensor_expires_after_five_minutes_but_keeps_its_history(posts):
     history = MetricsHistory()
     assert minutes_with_value(history, range(120), posts)[-1] == posts[-1] + 5
     assert history.points_of_last_day("n1", [SENSOR])[SENSOR]
+
+
+@pytest.mark.parametrize(
+    ("name", "posts"),
+    [
+        ("app_door_open", {0: 1}),
+        ("app_door_open", {0: 1, 1: 0, 2: 1, 3: 0, 4: 1}),
+        ("app_mode", {0: 2, 3: 4, 40: 3, 52: 5, 53: 2, 54: 3}),
+        ("app_sales_total", {0: 5, 1: 6, 2: 7, 3: 8}),
+    ],
+)
+async def test_state_or_counter_stays_for_weeks_and_over_a_restart(tmp_path, name, posts):
+    history = MetricsHistory()
+    for minute, value in posts.items():
+        send(history, minute, **{name: float(value)})
+    minutes_with_value(history, [60, 70, 20_000], [])
+    await storage.save_history(history, tmp_path, START + 20_000 * 60, pytest.fail)
+    loaded = MetricsHistory()
+    storage.load_history(loaded, tmp_path, START + 20_000 * 60, pytest.fail)
+    minutes_with_value(loaded, [20_001, 20_002], [])
+    assert loaded.latest("n1").get(f"cold/reader/{name}") == value
+
+
+@pytest.mark.parametrize(
+    ("states", "settings", "expected"),
+    [
+        (["running", "running"], {}, {"door", "sales_total"}),
+        (["running", "running"], {"stale_after": 3600.0}, {"door", "sales_total"}),
+        (["running", "running"], {"stale_after": 600.0}, {"sales_total"}),
+        (["running", "backing-off"], {}, {"sales_total"}),
+        (["backing-off", "running"], {}, {"door", "sales_total"}),
+        ([None, "running"], {}, set()),
+    ],
+)
+async def test_replica_and_stale_after_decide_what_stays(tmp_path, states, settings, expected):
+    device = builders.Device("n1")
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, offline_hub.Clock()) as writer:
+        await offline_hub.adopt_and_enrol(writer, device)
+        reader = builders.workload("reader", telemetry=True, **settings)
+        deployment = builders.deployment("cold", workloads=(reader,))
+        await offline_hub.post(writer, builders.signed(deployment))
+        post = metrics_message({"app_door": 1, "app_sales_total": 9}, writer.clock(), "cold/reader")
+        writer.history.record("n1", post, writer.clock())
+        topic = f"edge/v1/{builders.FLEET}/nodes/n1/{messages.SYSTEM_TOPIC_SUFFIX}"
+        for seq, state in enumerate(["running", *states], start=1):
+            writer.clock.now += 400
+            replicas = (builders.status("cold/reader.1", state=state),) if state else ()
+            offline_hub.report(writer, device, seq, replicas=replicas)
+            payload = messages.encode(metrics_message({"temp_c": 40}, writer.clock()).window)
+            writer.handle_message(MqttMessage(topic=topic, payload=payload, retain=False))
+        names = {key.removeprefix("cold/reader/app_") for key in writer.history.latest("n1")}
+        assert names == {"temp_c", *expected}
 
 
 def test_hourly_sensor_stays_until_it_misses_two_posts():
@@ -43,7 +98,7 @@ def test_hourly_sensor_stays_until_it_misses_two_posts():
 
 def test_metered_link_expires_only_what_its_messages_lack():
     history = MetricsHistory()
-    send(history, 0, app_room_c=-18.0)
+    minutes_with_value(history, [-2, -1, 0], [-2, -1, 0])
     later = START + 6 * 3600
     history.record("n1", metrics_message({"temp_c": 40.0}, later), later)
     assert SENSOR in history.latest("n1")
@@ -75,7 +130,8 @@ def test_cost_still_counts_an_expired_series():
 
 def test_values_follow_a_clock_that_was_set_back():
     history = MetricsHistory()
-    send(history, 600, app_room_c=-18.0, app_dead=1.0)
+    for minute in (598, 599, 600):
+        send(history, minute, app_room_c=-18.0, app_dead=1.0)
     send(history, 0, app_room_c=7.0)
     assert history.latest("n1") == {"temp_c": 40.0, "cold/reader/restarts": 0, SENSOR: 7.0}
 
@@ -90,7 +146,7 @@ def test_buffered_value_does_not_replace_a_newer_one():
     assert (history.latest("n1")[SENSOR], point.last, point.high) == (-18.0, -18.0, 7.0)
 
 
-@pytest.mark.parametrize(("posts", "is_current"), [([0, 100], True), ([121, 122], False)])
+@pytest.mark.parametrize(("posts", "is_current"), [([0, 100], True), ([120, 121, 122], False)])
 async def test_restart_keeps_a_slow_sensor_and_revives_no_dead_one(tmp_path, posts, is_current):
     history, loaded = MetricsHistory(), MetricsHistory()
     minutes_with_value(history, range(150), posts)
