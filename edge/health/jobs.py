@@ -1,6 +1,6 @@
 """Jobs and functions whose last run failed, and jobs that missed a run."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import lru_cache
 
 from edge.api.nodes import JobRow, ReplicaRow
@@ -14,6 +14,8 @@ from edge.units import MINUTE
 
 FUNCTION_FAILURES_TOLERATED = 2
 """Consecutive failed runs that are not yet a function's fault: any caller can send bad input."""
+FUNCTION_SUCCESS_AGE_MAX = 15 * MINUTE
+"""Seconds for which a successful run excuses such failures."""
 RUN_START_MAX = 2 * MINUTE
 """Seconds that a run may take to start on a slow device before its job counts as unhealthy."""
 START_TIME_TOLERANCE = 5.0
@@ -24,7 +26,7 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
     for workload in (each for each in rows.workloads if each.is_job):
         spec = workload.spec
         for row in (each for each in workload.replicas if each.wanted):
-            if not is_tolerated_failure(row, rows.ledger.deployments):
+            if not is_tolerated_failure(row, rows):
                 yield from _failed_run(rows, row)
             elif row.state == "failed":
                 name = row.full_workload_name
@@ -37,10 +39,12 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
                 yield from _missed_run(rows, row, spec.run, workload.deployment)
 
 
-def is_tolerated_failure(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> bool:
-    """Return whether a replica is a function whose last run failed, but not yet repeatedly."""
-    deployment = deployments.get(row.deployment)
+def is_tolerated_failure(row: ReplicaRow, rows: FleetRows) -> bool:
+    """Return whether a replica is a function that failed once or twice, but worked recently."""
+    deployment = rows.ledger.deployments.get(row.deployment)
     if not (deployment and row.job and 0 < row.job.failures <= FUNCTION_FAILURES_TOLERATED):
+        return False
+    if abs(rows.now - row.job.done_at) > FUNCTION_SUCCESS_AGE_MAX:
         return False
     spec = deployment.workloads_by_name.get(row.workload)
     return bool(spec and spec.run and spec.run.is_function)

@@ -42,9 +42,7 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
                     Kind.REPLICA_DUPLICATED, replica_subject(row), "notice", summary, advice
                 )
             continue
-        is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(
-            row, rows.ledger.deployments
-        )
+        is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(row, rows)
         if is_tolerated or jobs.is_starting_run(row, rows.now):
             continue
         kind = (

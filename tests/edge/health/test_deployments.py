@@ -201,11 +201,19 @@ def test_run_on_another_device_or_not_yet_reported_is_not_missed() -> None:
 @pytest.mark.parametrize("failures", [0, 1, 2, 3])
 def test_function_has_failed_only_after_three_runs_in_a_row(run: Run, failures: int) -> None:
     """An older device reports no count, so each of its failures is reported."""
-    job = JobStatus(outcome="failed", ended_at=NOW, failures=failures)
+    job = JobStatus(outcome="failed", ended_at=NOW, done_at=NOW - 60, failures=failures)
     state = fleet({"state": "failed", "healthy": False, "job": job}, run=run)
     is_tolerated = run.is_function and failures in {1, 2}
     assert alerts(state) == ([] if is_tolerated else ["job-failed"])
     assert bool(doctor(state)) != is_tolerated
+
+
+@pytest.mark.parametrize("done_at", [0.0, NOW - DAY, NOW + DAY])
+def test_function_without_a_recent_success_has_failed_after_one_run(done_at: float) -> None:
+    job = JobStatus(outcome="failed", ended_at=NOW, done_at=done_at, failures=1)
+    state = fleet({"state": "failed", "healthy": False, "job": job}, run=Run(http=8095))
+    assert alerts(state) == ["job-failed"]
+    assert doctor(state)
 
 
 @pytest.mark.parametrize("spread", [0.0, 1800.0])
