@@ -100,7 +100,8 @@ def _expiring_credential(credential: Credential, left: float) -> Problem:
 def check_join_tokens(rows: FleetRows) -> Iterator[Problem]:
     """Yield the long-lived join tokens that expire with uses left, such as those in images.
 
-    Revoking a token also revokes its devices, so a newer token ends the alert too.
+    Revoking a token also revokes its devices, so a newer token ends the alert too. Once it has
+    expired, a token matters only if devices have used it.
     """
     ledger = rows.ledger
     if not ledger.counts_uses:  # only the hub sees every use
@@ -112,13 +113,16 @@ def check_join_tokens(rows: FleetRows) -> Iterator[Problem]:
     for site, tokens in by_site.items():
         last_issued_at = max(each.issued_at for each in tokens)
         for token in tokens:
+            is_expired = token.closes_at <= rows.now
+            if is_expired and not ledger.uses.get(token.id):
+                continue
             is_long_lived = token.closes_at > token.issued_at + SHORT_LIFETIME_MAX
             has_uses = len(ledger.uses.get(token.id, ())) < token.uses
             warn_at = token.closes_at - _warning_period(token.closes_at - token.issued_at)
             if is_long_lived and has_uses and last_issued_at < warn_at <= rows.now:
                 expiry = _format_expiry(token.closes_at - rows.now)
                 yield Problem(
-                    Kind.JOIN_TOKEN_EXPIRING,
+                    Kind.JOIN_TOKEN_EXPIRED if is_expired else Kind.JOIN_TOKEN_EXPIRING,
                     Subject(TOKEN_PREFIX + token.id),
                     "warning",
                     f"join token {token.id} of site {site} {expiry}",

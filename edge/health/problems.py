@@ -45,6 +45,7 @@ class Kind(Enum):
 
     KEY_EXPIRING = _Names("expiry", "certificate-ending")
     JOIN_TOKEN_EXPIRING = _Names("expiry", "certificate-ending")
+    JOIN_TOKEN_EXPIRED = _Names("expiry", "certificate-ending")
     CREDENTIAL_EXPIRING = _Names("expiry", "certificate-ending")
     DEVICE_CERTIFICATE_EXPIRING = _Names("expiry", "certificate-ending")
     SIGNER_LAPSED = _Names("documents", "certificate-ending")

@@ -49,7 +49,11 @@ DELAYS: Mapping[Kind, float] = {
 }
 """Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""
 NOTIFY_ONCE_KINDS = frozenset({Kind.VOLUME_TAIL, Kind.VOLUME_REPLACED})
-ADVISORY_KINDS = NOTIFY_ONCE_KINDS | {Kind.REDUNDANCY_LOST, Kind.DEVICE_FLAPPED}
+ADVISORY_KINDS = NOTIFY_ONCE_KINDS | {
+    Kind.REDUNDANCY_LOST,
+    Kind.DEVICE_FLAPPED,
+    Kind.JOIN_TOKEN_EXPIRED,
+}
 OUTAGE_KINDS = frozenset(
     {Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING, Kind.DEVICE_DEAD, Kind.DEVICE_OFFLINE}
 )

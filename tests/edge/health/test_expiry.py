@@ -108,12 +108,26 @@ async def test_long_lived_join_token_alerts_until_its_site_has_a_new_one(writer)
     used_up = builders.voucher("used", closes_at=NOW + 200 * DAY, uses=1)
     await offline_hub.post(writer, signed(image), signed(used_up))
     writer.state.ledger.uses["used"] = {"d-1"}
+    writer.state.ledger.uses["image"] = {"d-2"}
     assert not await alerting(writer, 169)
     assert await alerting(writer, 171) == await alerting(writer, 201) == {"token image"}
     now = writer.clock()
     newer = builders.voucher("new", issued_at=now, opens_at=now, closes_at=now + 60)
     await offline_hub.post(writer, signed(newer))
     assert not await alerting(writer, 202)
+
+
+@pytest.mark.parametrize("uses", [set(), {"d-1"}])
+async def test_expired_join_token_leaves_the_alerts_that_fail_an_older_status(writer, uses):
+    await offline_hub.post(writer, signed(builders.voucher("old", closes_at=NOW + 200 * DAY)))
+    writer.state.ledger.uses["old"] = uses
+    evaluator = AlertEvaluator(writer=writer)
+    for day, expected in ((171, 1), (201, None), (202, 0)):
+        writer.clock.now = NOW + day * DAY
+        await evaluator.evaluate()
+        listed = await ask(writer, "GET", "/v1/alerts")
+        assert expected in {None, len(listed["alerts"])}
+    assert len(listed["advisories"]) == len(uses)
 
 
 def server_files(writer, folder, days):
