@@ -10,7 +10,12 @@ from edge.names import Name
 
 LinkScope = Literal["wall", "all"]
 """What a dashboard share link opens: only the wall display page, or all pages."""
-
+SERIES_PATTERN = r"^([a-z0-9*-]{1,63}/)?[a-z0-9_*]{1,63}$"
+SeriesFilter = Annotated[
+    tuple[Annotated[str, Meta(pattern=SERIES_PATTERN)], ...],
+    Meta(max_length=16, description="the application metrics to show: `[DEPLOYMENT/]METRIC`"),
+]
+ALL_SERIES = ("*",)
 
 LINK_LIFETIME_MAX = 10 * 365 * 24 * 3600.0
 
@@ -21,6 +26,7 @@ class LinkWish(Struct, frozen=True, kw_only=True):
     name: Name
     shows: LinkScope = "wall"
     lasts: Annotated[float, Meta(gt=0, le=LINK_LIFETIME_MAX, description="lifetime in seconds")]
+    series: SeriesFilter = ALL_SERIES
 
 
 class LinkMade(Struct, frozen=True, kw_only=True):
@@ -28,6 +34,7 @@ class LinkMade(Struct, frozen=True, kw_only=True):
 
     url: str
     ends_at: Timestamp
+    series: SeriesFilter = ALL_SERIES
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
@@ -41,6 +48,7 @@ class LinkRow(Struct, frozen=True, kw_only=True):
     ]
     made_at: Timestamp
     ends_at: Timestamp
+    series: SeriesFilter = ALL_SERIES
 
 
 class Links(Struct, frozen=True, kw_only=True):

@@ -67,12 +67,13 @@ class DashboardLinkRoutes(Struct):
             key=request.state.operator,
             made_at=now,
             ends_at=now + spec.lasts,
+            series=spec.series,
         )
         await self._writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: self._add(link))
         text = f"created a read-only dashboard link that shows {link.shows}"
         self._writer.emit_event("link", link.name, text, operator=operator)
         url = f"{self._url}{SHARE_LINK_PATH_PREFIX}{secret}"
-        return requests.as_json(LinkMade(url=url, ends_at=link.ends_at))
+        return requests.as_json(LinkMade(url=url, ends_at=link.ends_at, series=spec.series))
 
     @Route("DELETE /v1/links/{name}", Access.OPERATOR, "Revoke a dashboard link", Links)
     async def revoke(self, request: Request) -> Response:

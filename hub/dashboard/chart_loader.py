@@ -5,6 +5,7 @@ polls for them.
 """
 
 import asyncio
+from collections.abc import Sequence
 
 from edge.errors import StoreError
 from edge.telemetry.series import SeriesPoint
@@ -16,6 +17,7 @@ from hub.dashboard.pages.metrics import MetricsSelection
 from hub.dashboard.parts.device_charts import draw_device_charts
 from hub.dashboard.parts.times import TimeFormatter
 from hub.intake.writer import StateWriter
+from hub.keys import links
 
 CACHED_SECTIONS_MAX = 16
 LOAD_TIMEOUT = 10.0
@@ -30,13 +32,21 @@ class ChartLoader:
         self._lock = asyncio.Lock()
         self._sections: dict[tuple[MetricsSelection, float], str] = {}
 
-    async def load(self, path: str, query: str, snapshot: DashboardSnapshot, operator: str) -> str:
-        """Return the HTML of a page's metrics section, with the series in the operator's scope."""
+    async def load(
+        self,
+        path: str,
+        query: str,
+        snapshot: DashboardSnapshot,
+        operator: str,
+        series: Sequence[str],
+    ) -> str:
+        """Return the HTML of a page's metrics section, with the series that the viewer may see."""
         now = self._writer.clock()
         clock = TimeFormatter(now=now, zone=snapshot.extras.zone)
         ledger = self._writer.state.ledger
         rows = self._writer.series.rows(snapshot.rollouts.fleet, now)
         rows = [e for e in rows if may_read_series(operator, e.source, e.node, ledger)]
+        rows = [e for e in rows if links.matches_series(series, e.deployment, e.metric)]
         page_filters = filters.parse_page_filters(query)
         selection = metrics.select_metrics(path, page_filters, rows, ledger, now)
         if not selection.rows:

@@ -82,6 +82,7 @@ class SharedDashboardApp:
                 problem = f"this dashboard link only gives access to {home}"
                 raise RequestError(HTTPStatus.FORBIDDEN, "not-shown", problem)
             request.state.operator = link.key
+            request.state.series = link.series or ()
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 

@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import math
 import mimetypes
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
@@ -21,6 +21,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
+from edge.api.links import ALL_SERIES
 from edge.errors import RequestError
 from edge.web import pages as web
 from hub.api import polling, requests
@@ -30,6 +31,7 @@ from hub.dashboard import console_links
 from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
+from hub.dashboard.redaction import REDACTED_QUERY_SUFFIX
 from hub.intake.work_queue import ChangeNotifier
 
 HTML_MEDIA_TYPE = "text/html"
@@ -51,8 +53,8 @@ AuthDecorator = Callable[[Endpoint], Endpoint]
 
 PageRenderer = Callable[[str, str, Any, float], RenderedPage | None]
 """A function that renders a page from its path, query string, fleet snapshot and the time."""
-MetricsLoader = Callable[[str, str, Any, str], Awaitable[str]]
-"""Returns a page's metrics section, from its path, query, snapshot and the operator's key."""
+MetricsLoader = Callable[[str, str, Any, str, Sequence[str]], Awaitable[str]]
+"""Returns a page's metrics section, from its path, query, snapshot, operator and series filter."""
 SnapshotT = TypeVar("SnapshotT")
 
 
@@ -141,7 +143,8 @@ class Dashboard:
         html = _filter_buttons(page.page, request, may_act)
         if self._load_metrics and METRICS_PLACEHOLDER in html:
             operator = request.state.operator
-            section = await self._load_metrics(path, query, self._pages_snapshot, operator)
+            series = _series_filter(request)
+            section = await self._load_metrics(path, query, self._pages_snapshot, operator, series)
             html = html.replace(METRICS_PLACEHOLDER, section)
         return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
@@ -214,7 +217,14 @@ def _path_and_query(request: Request) -> tuple[str, str]:
     if len(query) > QUERY_MAX_CHARS:
         problem = f"the URL's query string has more than {QUERY_MAX_CHARS} characters"
         raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
+    if "*" not in _series_filter(request):
+        query += REDACTED_QUERY_SUFFIX
     return path, query
+
+
+def _series_filter(request: Request) -> Sequence[str]:
+    """Return a share link's patterns. An operator's session has no such filter."""
+    return getattr(request.state, "series", ALL_SERIES)
 
 
 def _not_found(path: str) -> RequestError:

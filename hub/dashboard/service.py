@@ -2,18 +2,21 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 
+from edge.errors import StoreError
 from hub.api.routes import RATE_LIMIT, Api, ApiInfo
-from hub.dashboard import certificate, console_links
+from hub.dashboard import certificate, console_links, redaction
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
-from hub.dashboard.pages import render_page
+from hub.dashboard.pages import RenderedPage, render_page
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
+from hub.keys import links
 from hub.settings import Settings
 
 RECENT_EVENTS_MAX = 1000
@@ -28,7 +31,7 @@ class DashboardService:
         self._writer = writer
         self._info = info
         self._dashboard = Dashboard(
-            render_page, self._take_snapshot, api.poll, writer.clock, ChartLoader(writer).load
+            _render, self._take_snapshot, api.poll, writer.clock, ChartLoader(writer).load
         )
         api.app.router.routes += self._dashboard.routes(api.require_session, self._may_act)
 
@@ -36,6 +39,7 @@ class DashboardService:
         """Serve the dashboard to guests with a share link, if configured, until cancelled."""
         if not settings.dashboard:
             return
+        await self._save_series_filters()
         rate_limits = RateLimiter(rate=RATE_LIMIT)
         clock = asyncio.get_running_loop().time
         guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
@@ -43,6 +47,16 @@ class DashboardService:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_expiry(settings))
             await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
+
+    async def _save_series_filters(self) -> None:
+        """Store the filters of older links, which a new metrics database would otherwise change."""
+        writer = self._writer
+        stored = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        if stored != writer.share_links:
+            with suppress(StoreError):  # the next start tries again
+                await writer.update_db_metadata(
+                    links.SHARE_LINKS_DB_KEY, lambda _: links.encode_share_links(writer.share_links)
+                )
 
     async def _watch_expiry(self, settings: Settings) -> None:
         while True:
@@ -68,3 +82,9 @@ class DashboardService:
             metrics=self._writer.history,
         )
         return snapshot.take_snapshot(self._writer.state, extras, now)
+
+
+def _render(path: str, query: str, fleet: DashboardSnapshot, now: float) -> RenderedPage | None:
+    if query.endswith(redaction.REDACTED_QUERY_SUFFIX):
+        fleet = redaction.redact_readings(fleet)
+    return render_page(path, query, fleet, now)

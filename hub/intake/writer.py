@@ -50,6 +50,7 @@ from hub.keys import identity, links
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
 from hub.rollouts import health_reports, manager, outcomes, secret_rotation
+from hub.series.creation_time import read_creation_time
 from hub.series.service import SeriesService
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
@@ -199,7 +200,11 @@ class StateWriter:
     @property
     def share_links(self) -> tuple[links.ShareLink, ...]:
         """Return the stored dashboard links, including those that are no longer valid."""
-        return links.decode_share_links(self.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        stored = links.decode_share_links(self.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        if all(each.series is not None for each in stored):
+            return stored
+        metrics_since = read_creation_time(self.series.database.path)
+        return tuple(links.with_series_filter(each, metrics_since) for each in stored)
 
     def get_db_metadata(self, key: str) -> str:
         """Return a value from the database's key-value metadata table, or "" if absent."""

@@ -8,11 +8,12 @@ or is revoked, or when the operator who created it is removed or loses fleet-wid
 
 import hashlib
 from collections.abc import Sequence
+from fnmatch import fnmatchcase
 
 import msgspec
 
 from edge import decoding
-from edge.api.links import LinkRow, LinkScope
+from edge.api.links import ALL_SERIES, LinkRow, LinkScope
 from edge.health.expiry import SHORT_LIFETIME_MAX
 from edge.trust import Ledger
 from edge.web import pages
@@ -34,6 +35,8 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
     """The public key of the operator who created the link."""
     made_at: float
     ends_at: float
+    series: tuple[str, ...] | None = None
+    """Patterns of the application metrics to show; None if 0.4.0 or earlier stored the link."""
 
     @property
     def is_long_lived(self) -> bool:
@@ -49,6 +52,18 @@ def decode_share_links(text: str) -> tuple[ShareLink, ...]:
 def encode_share_links(links: Sequence[ShareLink]) -> str:
     """Encode the dashboard share links as JSON for the database."""
     return msgspec.json.encode(links).decode()
+
+
+def with_series_filter(link: ShareLink, metrics_since: float | None) -> ShareLink:
+    """Let an older release's link show series only if the hub had them when it was created."""
+    if link.series is not None:
+        return link
+    had_series = metrics_since is not None and metrics_since <= link.made_at
+    return msgspec.structs.replace(link, series=ALL_SERIES if had_series else ())
+
+
+def matches_series(patterns: Sequence[str], deployment: str, metric: str) -> bool:
+    return any(fnmatchcase(f"{deployment}/{metric}" if "/" in e else metric, e) for e in patterns)
 
 
 def hash_share_link_secret(secret: str) -> str:
@@ -99,6 +114,7 @@ def share_link_rows(links: Sequence[ShareLink], ledger: Ledger) -> tuple[LinkRow
             operator=names.get(each.key, ""),
             made_at=each.made_at,
             ends_at=each.ends_at,
+            series=each.series or (),
         )
         for each in links
     )

@@ -1,6 +1,7 @@
 """`edgectl dashboard`: opens the web dashboard, and manages its share links."""
 
 import os
+import re
 import sys
 import threading
 import webbrowser
@@ -13,7 +14,7 @@ from typing import NamedTuple
 import click
 
 from edge import files
-from edge.api.links import LinkScope, LinkWish
+from edge.api.links import ALL_SERIES, SERIES_PATTERN, LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import LIFETIME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
@@ -52,6 +53,13 @@ class _ServerOptions(NamedTuple):
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the share link (default: wall or phone).")
 @click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the share link is valid.")
+@click.option(
+    "--series",
+    multiple=True,
+    metavar="PATTERN|none",
+    help="Application metrics that the share link shows, such as temp_c or 'cold/*'; repeatable "
+    "(default: all).",
+)
 @global_options
 def dashboard(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -64,6 +72,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     kind: str | None,
     name: str | None,
     lasts: float | None,
+    series: tuple[str, ...],
 ) -> None:
     """Open the web dashboard, and serve it until Ctrl-C.
 
@@ -76,10 +85,19 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     """
     if click.get_current_context().invoked_subcommand:
         return
+    if series and not kind:
+        raise click.UsageError("--series applies to a share link; add --wall or --phone")
+    patterns = _parse_series(series)
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
         if kind:
-            _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LINK_LIFETIMES[kind])
+            request = LinkWish(
+                name=name or kind,
+                shows=PAGES_BY_LINK_KIND[kind],
+                lasts=lasts or DEFAULT_LINK_LIFETIMES[kind],
+                series=patterns,
+            )
+            _new_link(opts, fleet, request)
         else:
             console_options = _ServerOptions(console_port, console_link_file)
             _serve(fleet, _ServerOptions(port, link_file), console_options, opens=not no_browser)
@@ -91,8 +109,11 @@ def list_links(opts: GlobalOptions) -> None:
     """List the dashboard's share links for wall displays and phones."""
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.list_dashboard_links()
-    rows = ((row.name, row.shows, row.operator, tables.format_time(row.ends_at)) for row in links)
-    opts.print_table(links, ("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows)
+    rows = (
+        (e.name, e.shows, e.operator, tables.format_time(e.ends_at), ", ".join(e.series) or "none")
+        for e in links
+    )
+    opts.print_table(links, ("NAME", "SHOWS", "CREATED BY", "EXPIRES", "SERIES"), rows)
 
 
 @dashboard.command()
@@ -105,10 +126,23 @@ def revoke(opts: GlobalOptions, name: str) -> None:
     terminal.print_message(f"revoked the link {name}")
 
 
-def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
+def _parse_series(patterns: tuple[str, ...]) -> tuple[str, ...]:
+    if patterns == ("none",):
+        return ()
+    for pattern in patterns:
+        if pattern == "none" or not re.fullmatch(SERIES_PATTERN, pattern):
+            advice = "write [DEPLOYMENT/]METRIC, where * matches any text, or only none"
+            raise click.UsageError(f"cannot use --series {pattern!r}; {advice}")
+    return patterns or ALL_SERIES
+
+
+def _new_link(opts: GlobalOptions, fleet: Fleet, request: LinkWish) -> None:
     """Create a dashboard share link on the hub and print it."""
-    request = LinkWish(name=name, shows=PAGES_BY_LINK_KIND[kind], lasts=lasts)
+    name = request.name
     link = fleet.hub.create_dashboard_link(request)
+    if link.series != request.series:  # an older hub ignores the filter
+        fleet.hub.revoke_dashboard_link(name)
+        raise ConfigError("cannot create the link: the hub is too old for --series; upgrade it")
     opts.print_result(link, link.url)
     if opts.is_json:
         return

@@ -1,7 +1,10 @@
 """Who sees which charts, and what happens with odd URLs and a broken database."""
 
+import json
+
 import pytest
 
+from edge.api.alerts import AlertRow, Alerts
 from edge.documents import Scope
 from hub.api.routes import RATE_LIMIT, ApiInfo
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
@@ -48,20 +51,52 @@ def test_cached_charts_stay_within_each_operators_scope(hub):
             assert ("brine_c" in get_page(hub, path, name)) is (name != "away")
 
 
-def test_wall_link_shows_the_chart(hub, service):
-    digest = links.hash_share_link_secret("secret")
-    key = builders.OPERATOR.public
-    link = links.ShareLink(
-        name="a", digest=digest, key=key, made_at=NOW, ends_at=NOW + 60, shows="wall"
-    )
-    stored = links.encode_share_links((link,))
+def get_as_guest(hub, service, path, **fields):
+    """Store a link as JSON, as any release may have written it, and open a page with it."""
+    link = {
+        "name": "a",
+        "digest": links.hash_share_link_secret("secret"),
+        "key": builders.OPERATOR.public,
+        "made_at": NOW,
+        "ends_at": NOW + 60,
+        "shows": "all",
+    }
+    stored = json.dumps([link | fields])
     hub.run(hub.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: stored))
     dashboard = service._dashboard  # noqa: SLF001 - serving it needs a certificate
     guests = SharedDashboardApp(hub.writer, dashboard, RateLimiter(RATE_LIMIT), float)
-    request = asgi.send_request(
-        guests.app, "GET", "/wall?range=7d", Cookie=f"{GUEST_COOKIE_NAME}=secret"
+    request = asgi.send_request(guests.app, "GET", path, Cookie=f"{GUEST_COOKIE_NAME}=secret")
+    response = hub.run(request)
+    assert response.status == 200
+    return response.body.decode()
+
+
+def test_link_shows_only_the_series_of_its_filter(hub, service):
+    for path in ("/wall?range=7d", "/wall?series=brine", "/nodes/n1"):
+        for series in (["*"], ["x", "brine_*"], ["*/brine_c"]):
+            assert "brine_c" in get_as_guest(hub, service, path, series=series)
+        for series in ([], ["brine"], ["other/*"]):
+            assert "brine_c" not in get_as_guest(hub, service, path, series=series)
+
+
+def test_link_from_before_the_metrics_database_shows_no_series(hub, service):
+    written_at = hub.writer.series.database.path.stat().st_mtime
+    assert "freezer" in get_as_guest(hub, service, "/wall", made_at=written_at + 1)
+    assert "freezer" not in get_as_guest(hub, service, "/wall", made_at=written_at - 600)
+
+
+def test_link_with_a_filter_shows_no_reading_in_alerts_or_events(hub, service):
+    text = "sales_total was above 5, peak 4711"
+    alert = AlertRow(
+        id="a", kind="metric-limit", text=text, began_at=NOW, subjects=("a/b",), sites=("home",)
     )
-    assert b"freezer" in hub.run(request).body
+    hub.writer.alerts = Alerts(alerts=(alert,))
+    hub.writer.emit_event("alert", "a/b", f"metric-limit began: {text}")
+    hub.writer.emit_event("metric-limit", "a/b", text, node="n1")
+    hub.run(hub.writer.flush())
+    for path in ("/", "/wall", "/sites/home", "/nodes/n1", "/events"):
+        assert "peak 4711" in get_as_guest(hub, service, path, series=["*"]), path
+        assert "peak 4711" not in get_as_guest(hub, service, path, series=["brine_c"]), path
 
 
 def test_odd_parameters_still_give_a_chart(hub):

@@ -1,0 +1,30 @@
+"""Hides the readings in sensor alerts from share links that may not show every series."""
+
+from msgspec.structs import replace
+
+from edge.api.alerts import AlertRow
+from edge.api.hub import Event
+from hub.alerts.lifecycle import SENSOR_KINDS
+from hub.dashboard.model.snapshot import DashboardSnapshot
+
+REDACTED_QUERY_SUFFIX = "&redacted"
+"""Ends the query of such a link's pages, because viewers with equal queries share a rendering."""
+
+
+def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:
+    """Leave only the kinds, sites and times of sensor alerts, and drop their events."""
+    alerts = tuple(map(_redact_alert, snapshot.extras.alerts))
+    events = tuple(each for each in snapshot.extras.events if not _is_sensor_event(each))
+    return replace(snapshot, extras=replace(snapshot.extras, alerts=alerts, events=events))
+
+
+def _redact_alert(alert: AlertRow) -> AlertRow:
+    if alert.kind not in SENSOR_KINDS:
+        return alert
+    return replace(alert, text="this link does not show the details", advice="edgectl alerts")
+
+
+def _is_sensor_event(event: Event) -> bool:
+    # Stored events have an alert's kind only as the first word of their text.
+    kind = event.text.partition(" ")[0] if event.kind == "alert" else event.kind
+    return kind in SENSOR_KINDS
