@@ -280,6 +280,8 @@ def _volume_causes(
         or _was_displaced_before_start(facts, slot, allowed)
     ):
         yield Cause.NO_DATA
+    if not holders and workload.failover == "none" and facts.lost and _has_copy(facts, revision):
+        yield Cause.NO_DATA  # the copy is from before `replicate` was removed
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
@@ -300,10 +302,13 @@ def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
 
 def _has_lost_original(facts: Facts, revision: Deployment, workload: Workload) -> bool:
     """Return whether a lost device may have had data that no copy replaces by itself."""
+    return bool(facts.lost) and (workload.failover == "none" or not _has_copy(facts, revision))
+
+
+def _has_copy(facts: Facts, revision: Deployment) -> bool:
     disks = (node.storage for node in facts.simulation.nodes.values())
     copies = (each.snapshot for disk in disks for each in disk.copies.values())
-    has_copy = any(each and each.unit.deployment == revision.name for each in copies)
-    return bool(facts.lost) and (workload.failover == "none" or not has_copy)
+    return any(each and each.unit.deployment == revision.name for each in copies)
 
 
 def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> bool:
