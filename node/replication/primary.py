@@ -246,6 +246,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if rival and is_outranked and not rival.notice.is_checking:
             if rival.notice.is_chosen and rival.device in inputs.receivers:
                 return divergence.demote_replaced(inputs, record)
+            if self._is_updating_after_win(inputs, rival):
+                return self._declare_newest(inputs, record)
             if not is_running:
                 return self._give_up(inputs, record, rival)
             if inputs.local.is_healthy and self.side(inputs) > rival.side > Side.NOT_SERVING:
@@ -259,6 +261,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (is_outranked or has_newer):
             return self._declare_newest(inputs, record)
         return None
+
+    def _is_updating_after_win(self, inputs: UnitInput, rival: PeerData) -> bool:
+        """Return whether an update restarts the replicas that have outlasted their rival."""
+        has_won = self._rival_since is not None and not rival.notice.is_running
+        is_restarting = inputs.local.is_updating and not inputs.local.is_running
+        return has_won and is_restarting and inputs.owner == inputs.me
 
     def _give_up(
         self, inputs: UnitInput, record: UnitRecord, winner: PeerData
