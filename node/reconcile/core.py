@@ -208,7 +208,7 @@ class ReconcilerCore(Struct, kw_only=True):
         self.runs.prune(self.agent.active_deployments())
         blue = shared_networks.assign_network_owners(blue, containers, self.host)
         current = shared_networks.assign_network_owners(current, containers, self.host)
-        self._wall = self._track_active_hours(current)
+        self._wall = self._track_active_hours((*blue, *current))
         inputs = HoldInput(
             host=self.host,
             replicas=current,

@@ -43,7 +43,9 @@ class HoldInput(Struct, frozen=True, kw_only=True):
 def holds(replica: Replica, inputs: HoldInput) -> tuple[Hold, ...]:
     """Return all holds on a replica; it already has those for missing labels and secrets."""
     common = (*_outage_holds(replica, inputs), *replica.holds, *_start_holds(replica, inputs))
-    return common if replica.is_blue else (*common, *_schedule_holds(replica, inputs))
+    if reason := active_hours.pause_reason(replica, inputs.wall, inputs.containers):
+        common += (Hold(conditions.HOURS_HOLD, "stops", reason),)
+    return common if replica.is_blue else (*common, *_order_holds(replica, inputs))
 
 
 def hold_conditions(replica: Replica, state: ReplicaState) -> tuple[Condition, ...]:
@@ -86,11 +88,9 @@ def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
     return is_replicated and inputs.site.data.checked.get(replica.slot, 0) < replica.version
 
 
-def _schedule_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
-    """Yield the holds for active hours, and for the order of starts and updates."""
+def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
+    """Yield the holds for the order of starts and updates."""
     containers = inputs.containers
-    if reason := active_hours.pause_reason(replica, inputs.wall, containers):
-        yield Hold(conditions.HOURS_HOLD, "stops", reason)
     needed = replica.workload.needs and start_order.awaited_dependency(
         start_order.without_lost_needs(replica, inputs.replicas, inputs.revisions),
         inputs.replicas,

@@ -114,7 +114,7 @@ def _left_at_earlier_revision(
     if newest.rollout.on_failure != "pause":
         return
     allowed = {slot: facts.allowed_devices(slot, each) for slot, each in facts.slots(fallback)}
-    for run in facts.running():
+    for run in (each for each in facts.runs(newest.name) if each.is_running):
         is_moved = run.slot in allowed and run.node not in allowed[run.slot]
         may_stay = is_moved or _is_only_working_revision(facts, run, newest)
         if may_stay and fallback.version < run.version < newest.version:

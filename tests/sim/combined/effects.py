@@ -12,7 +12,7 @@ from edge.names import deployment_of, replica_of, workload_of
 from edge.sim.device.runtime import ContainerRun
 from tests.sim.combined.convergence import with_dependencies
 from tests.sim.combined.edgectl import Process
-from tests.sim.combined.facts import Facts, is_bad, is_within_hours
+from tests.sim.combined.facts import Facts, is_bad, may_have_paused
 from tests.sim.combined.succession import is_same_replica
 
 REPORT_DELAY = 3.0
@@ -60,10 +60,8 @@ def check_exclusive(facts: Facts, revision: Deployment, process: Process) -> Ite
 
 def _may_be_paused(facts: Facts, revision: Deployment, workload: Workload, since: float) -> bool:
     """Return whether a workload or a dependency was outside its hours on some device's clock."""
-    offsets = {0.0, *(each.clock_offset for each in facts.simulation.nodes.values())}
-    times = [at + offset for at in (since, facts.now) for offset in offsets]
     needed = with_dependencies(revision, workload)
-    return not all(is_within_hours(each, at) for each in needed for at in times)
+    return any(may_have_paused(facts, each, since, facts.now) for each in needed)
 
 
 def _fails_with_both_revisions(

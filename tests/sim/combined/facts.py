@@ -8,6 +8,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
+from math import ceil
 
 from msgspec.structs import replace
 
@@ -53,6 +54,8 @@ class Facts:
         self.lost: set[str] = set()
         """The devices that have failed for good."""
         self.revoked: set[str] = set()
+        self.clock_offsets = {0.0}
+        """The errors that the devices' clocks have had."""
         self.converged: set[tuple[str, int]] = set()
         """The revisions that have once run everywhere."""
         self.exemptions: set[str] = set()
@@ -239,6 +242,7 @@ class Facts:
             is_linked = has_hub and is_online and network.is_connected(name, BROKER)
             if not (is_linked and device.is_working) and name not in self.revoked:
                 self.mark_disturbed(name, self.now)
+            self.clock_offsets.add(device.clock_offset)
             if not device.is_on:
                 self.off_at[name] = self.now
         simulation.kernel.after(SAMPLE_INTERVAL, self._sample)
@@ -273,6 +277,14 @@ def is_within_hours(workload: Workload, at: float) -> bool:
         return True
     minute, hour = map(int, workload.hours.opens.split()[:2])
     return (fleet.SIM_START_TIME + at - hour * HOUR - minute * MINUTE) % DAY < workload.hours.lasts
+
+
+def may_have_paused(facts: Facts, workload: Workload, start: float, end: float) -> bool:
+    """Return whether a workload was outside its hours in a period, on some device's clock."""
+    if workload.hours is None:
+        return False
+    times = (start, *range(ceil(start), ceil(end)), end)
+    return not all(is_within_hours(workload, at + e) for at in times for e in facts.clock_offsets)
 
 
 def signed_at(document: Deployment | Node | Secret) -> float:

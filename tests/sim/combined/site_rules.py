@@ -6,7 +6,7 @@ from edge.documents import Deployment
 from edge.names import workload_of
 from edge.sim.device.runtime import ContainerRun
 from tests.sim.combined.effects import REPORT_DELAY
-from tests.sim.combined.facts import Facts, signed_at
+from tests.sim.combined.facts import Facts, may_have_paused, signed_at
 from tests.sim.combined.failures import Rule
 
 
@@ -29,6 +29,7 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
     for name in workload.site_needs:
         needed = revision.workloads_by_name[name]
         is_stopped = not (needed.every or needed.replicas)
+        is_stopped |= may_have_paused(facts, needed, signed_at(revision), run.began_at)
         if not is_stopped and not any(_was_ready(facts, each, name, run) for each in later):
             yield f"started before {name} was ready at its site"
 
