@@ -86,10 +86,23 @@ _FILE_WITHOUT_SETTINGS = re.compile(
 _WEB_SCRIPT = re.compile(r"\.(?:[cm]?[jt]s(?:\.map)?|[jt]sx|vue|svelte|html?)$")
 _DEFINITE_KEYWORD = re.compile(
     r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
+    r"|MQTT|BROKER|WI_?FI|WPA"
 )
 _GENERATED = re.compile(r"[A-Za-z][0-9]|[0-9][A-Za-z]|[0-9]{4}|(?:[a-z][A-Z]{2}.*){2}")
 _LIKELY_TOKEN = re.compile(r"[^=]*=[\w+/=-]{16,}|\w+(?:Token|_token)=[\w+/=-]{8,}")
 """Matches ``name=value``. It applies only to scripts that are small enough to be encrypted."""
+_LOOKUP_KEY = re.compile(
+    r"(?:^|_)(?:STORAGE|STORE|CACHE|STATE|THEME|SETTINGS|CONFIG|PREFS?|LANG|LOCALE|TRANSLATION|I18"
+    r"|DATA|ROW|ITEM|SORT|ID|INDEX|NAME|LABEL|TITLE|TEXT|VALUE|PROP|PROPERTY|FOREIGN|PARTITION|EVENT"
+    r"|ARROW|UP|DOWN|LEFT|RIGHT|ENTER|ESC|ESCAPE|TAB|SPACE|SHIFT|CTRL|ALT|META|MODIFIER|BIND)"
+    r"(?:_|$)|^KEYS?(?:_|$)"
+)
+"""Matches the names of keys in a map or on a keyboard."""
+_TOKEN_CLASS = re.compile(
+    r"(?:comment|constant|delimiter|entity|identifier|invalid|keyword|markup|meta|number|operator"
+    r"|paren|punctuation|regexp|storage|string|support|text|variable)\b|\W+$|.*[{}]"
+)
+"""Matches what syntax highlighters and parsers assign to ``token``."""
 _CODE_OR_LABEL = re.compile(
     r"\.[a-z.-]+$|\)[,;)]|undefined$|(?:[gs]et|(?:[^\W\d]+ )*)[Pp]assword(?: |:?$)"
 )
@@ -198,7 +211,12 @@ def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> boo
         return False
     if is_small and _LIKELY_TOKEN.fullmatch(f"{name}={value}"):
         return False
-    return len(value) < MIN_SECRET_CHARS or not _GENERATED.search(value)
+    if len(value) < MIN_SECRET_CHARS:
+        return True
+    if _GENERATED.search(value):
+        return False
+    # A false match in a script that is too large to be encrypted would fail the deploy.
+    return not is_small or bool(_LOOKUP_KEY.search(_normalized(name)) or _TOKEN_CLASS.match(value))
 
 
 def _has_keyword(text: str) -> bool:

@@ -32,6 +32,7 @@ def test_a_web_site_arrives(load, mode):
         "icons.css": '.icon-key:before{content:"k"}' + PADDING,
         "app.js": script + PADDING,
         "app.js.map": json.dumps({"sourcesContent": ["rowKey = row.name", None]}),
+        "ui.js": 'STORAGE_KEY = "basket"; a = {sortKey: "surname", token: "keyword"}',
         "de.json": '{"Password:": "Passwort:"}',
         "package-lock.json": '{"sort-key": "^1.0.0"}',
     }
@@ -50,6 +51,9 @@ def test_credentials_among_web_files_are_found(load, mode):
         "e.sql": "CREATE ROLE app PASSWORD 'swordfish';",
         "f.js": 'token: "my-super-secret-token"',
         "g.js": 'botToken = "swordfish"',
+        "h.js": 'const MQTT_KEY = "swordfish";',
+        "i.ts": 'export default { weatherKey: "swordfish" }',
+        "j.html": '<script>token = "swordfish"</script>',
     }
     assert {each.decode() for each in load(files, mode).given.values()} == {*files.values()}
 
