@@ -273,15 +273,15 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
     return [replace(each, template=workloads[each.name]) for each in drafts]
 
 
-def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable:
+def load_toml_table(
+    text: str, file: str, known: Mapping[str, str], max_bytes: int = MAX_MANIFEST_BYTES
+) -> TomlTable:
     """Return a TOML document; raise `ManifestError` if it is invalid or too large."""
     place = Place(source=Source(text=text, file=file))
     try:
         size = len(text.encode())
-        if size > MAX_MANIFEST_BYTES:
-            raise place.error(
-                f"cannot read a {size}-byte manifest: at most {MAX_MANIFEST_BYTES} bytes"
-            )
+        if size > max_bytes:
+            raise place.error(f"cannot read a {size}-byte manifest: at most {max_bytes} bytes")
         content = tomli.loads(text)
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error

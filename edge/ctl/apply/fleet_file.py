@@ -11,11 +11,13 @@ from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
 from edge.services.floating_address import address_problem
+from edge.units import MIB
 
 FLEET_FILE_NAME = "fleet.toml"
 ALL_SITES = "*"
 T = TypeVar("T")
 NODES_MAX = 10_000
+FLEET_FILE_MAX_BYTES = 4 * MIB  # 400 bytes for each device
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
 NODE_TABLE_KEYS = {"labels": "", "site": "a device's site comes from its join token; remove `site`"}
 
@@ -39,7 +41,7 @@ class FleetFile(Struct, frozen=True, kw_only=True):
 
 def parse_fleet_file(text: str, *, file: str = FLEET_FILE_NAME) -> FleetFile:
     """Parse ``fleet.toml``; raise `ManifestError` with a line number."""
-    root = parser.load_toml_table(text, file, TOP_LEVEL_KEYS)
+    root = parser.load_toml_table(text, file, TOP_LEVEL_KEYS, FLEET_FILE_MAX_BYTES)
     labels = _read_tables(root, "node", _labels)
     return FleetFile(
         fleet=root.read("fleet", converters.parse_name, ""),

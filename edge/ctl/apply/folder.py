@@ -250,6 +250,8 @@ def _fleet(path: Path) -> FleetFile:
 
 
 def _read(file: Path) -> str:
+    if file.name == fleet_file.FLEET_FILE_NAME:
+        return contexts.read_text(file, fleet_file.FLEET_FILE_MAX_BYTES, ManifestError)
     return contexts.read_text(file, project_folder.MAX_PROJECT_FILE_BYTES, ManifestError)
 
 

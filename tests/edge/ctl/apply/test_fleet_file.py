@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.apply import fleet_file
+from edge.ctl.apply import fleet_file, folder
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.errors import ManifestError
 
@@ -48,3 +48,12 @@ def test_rejects_the_folder_of_another_fleet():
     fleet_file.check_target_fleet(FleetFile(), "lab", file="f")
     with pytest.raises(ManifestError, match="--context"):
         fleet_file.check_target_fleet(result, "lab", file="f")
+
+
+@pytest.mark.slow
+def test_a_folder_can_label_the_largest_fleet(tmp_path):
+    labels = f'labels = {{ customer = "{"c" * 40}", street = "{"s" * 40}" }}'
+    tables = (f"[node.till-{n}]\n{labels}\n" for n in range(fleet_file.NODES_MAX))
+    (tmp_path / "fleet.toml").write_text("".join(tables))
+    (tmp_path / "web.toml").write_text('name = "web"\n[workload.web]\nimage = "example.org/a:1"')
+    assert len(folder.read_manifest_folder(tmp_path).fleet.labels) == fleet_file.NODES_MAX
