@@ -22,6 +22,7 @@ from edge.ctl.options import (
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.errors import EdgeError
+from edge.text_utils import join_truncated
 
 if TYPE_CHECKING:
     from edge.ctl.deploy.previews.plan import DeployPlan
@@ -75,7 +76,7 @@ def plan(  # noqa: PLR0913 - one parameter for each option
     for draft in drafts:
         if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
             terminal.print_message(warning)
-    _finish(opts, plans, settings, exit_code=exit_code)
+    _finish(opts, plans, [*settings, *_pending_deliveries(drafts)], exit_code=exit_code)
 
 
 @click.command()
@@ -141,6 +142,14 @@ def _plan_drafts(
 
 def _secret_changes(drafts: "Sequence[PreparedDeploy]") -> list[str]:
     return [f"secret/{name}: new value" for e in drafts for name in e.changed_secrets]
+
+
+def _pending_deliveries(drafts: "Sequence[PreparedDeploy]") -> Iterator[str]:
+    """Yield a line for each secret that deploying an unchanged manifest would send to a device."""
+    for draft in drafts:
+        if not draft.plan.is_new_version:
+            for name, devices in sorted(draft.secret_changes.to_send.items()):
+                yield f"secret/{name}: send to {join_truncated(devices)}"
 
 
 def _finish(

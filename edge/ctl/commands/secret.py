@@ -108,7 +108,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
     if (source is None) == (folder is None):
         raise click.UsageError("give either --from-file or --from-folder")
     content = b"" if source is None else value_sources.read_file(source)
-    files = value_sources.read_folder(folder) if folder else {}
+    files = value_sources.read_folder(folder, terminal.print_message) if folder else {}
     is_waiting = wait or timeout is not None
     with open_fleet(opts.context) as fleet:
         distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
@@ -126,6 +126,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
         _report_if_unused(fleet, values[0].name)
         if content.endswith(b"\n"):
             terminal.print_message("warning: the value ends with a newline, which is stored too")
+        if oddity := value_sources.describe_oddity(content.rstrip(b"\r\n")):
+            terminal.print_message(f"warning: {oddity}")
         if content and values[1:]:
             terminal.print_message(f"warning: all {len(values)} values are the same")
         if deployment is not None:

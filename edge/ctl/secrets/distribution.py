@@ -40,6 +40,8 @@ class SecretChanges(Struct, kw_only=True):
     """Secret (``deployment/name``) → the devices that will have an encrypted copy."""
     to_approve: frozenset[str] = frozenset()
     """Devices that the user will be asked to approve."""
+    to_send: dict[str, list[str]] = field(default_factory=dict)
+    """In a preview: stored value → the devices that need its newest version and lack it."""
     denied: dict[str, dict[str, str]] = field(default_factory=dict)
     """Secret (``deployment/name``) → {device → why it does not get this needed secret}."""
 
@@ -115,6 +117,10 @@ class SecretDistributor(Struct, kw_only=True):
         for name, needed in self._recipients(changes, deployment, existing).items():
             if name in existing:
                 new |= {d.name for d in needed.devices if self.holders.needs_approval(d, scope)}
+                versions = self._versions(name, scope)
+                newest = sealed.newest_secret_version(versions)
+                if lacking := [e.name for e in needed.devices if versions.get(e.id, 0) < newest]:
+                    changes.to_send[name] = lacking
             if _short_name(name) in self.given and not self._newest_version(name, scope):
                 changes.notes.append(f"will set secret {name}")
         changes.to_approve = frozenset(new)
@@ -130,13 +136,14 @@ class SecretDistributor(Struct, kw_only=True):
         hosts = {row.node for row in self.holders.rows.replicas if row.node}
         if self.holders.untrusted or not hosts <= self.holders.members.keys():
             return False
-        stored = self._fleet.ledger.secrets
+        stored = {name: self._versions(name, deployment.scope) for name in existing}
+        newest = {name: sealed.newest_secret_version(each) for name, each in stored.items()}
         users = secret_values.workloads_by_secret(deployment.name, deployment.workloads)
         for device in self.holders.members.values():
             is_approved = not self.holders.needs_approval(device, deployment.scope)
             for (secret, per), workloads in users.items():
                 name = secret_values.value_on_device(secret, per, device.site, device.name)
-                if is_approved and name in existing and device.id in stored.get(name, ()):
+                if is_approved and name in existing and stored[name].get(device.id) == newest[name]:
                     continue
                 if any(recipients.may_run_workload(each, device) for each in workloads):
                     return False
@@ -152,12 +159,48 @@ class SecretDistributor(Struct, kw_only=True):
             names = [_short_name(value.name) for value in values]
             self.holders.prompt_for_recipients(deployment, names)
             needed = self.holders.recipients_by_value(deployment, secret_values.secret_of(names[0]))
+            changes.notes += self._add_offline_standbys(deployment, values, needed)
         for value in values:
             own = needed.get(value.name, ValueRecipients())
             changes.record_recipients(value.name, own)
             changes.extend(self.share_with_missing_recipients(value, own.devices))
         changes.notes += describe_copies(changes.documents)
         return changes
+
+    def _add_offline_standbys(
+        self,
+        deployment: Deployment,
+        values: Sequence[PlainSecret],
+        needed: dict[str, ValueRecipients],
+    ) -> list[str]:
+        """Add the offline holders of the current values to ``needed``, and return warnings.
+
+        They would otherwise come back, and take a replica over with the old value.
+        """
+        secret = secret_values.secret_of(_short_name(values[0].name))
+        offline = self.holders.offline_candidates(deployment, secret)
+        delayed = set()
+        skipped = set()
+        for value in values:
+            versions = self._versions(value.name, value.scope)
+            newest = sealed.newest_secret_version(versions)
+            devices = needed.setdefault(value.name, ValueRecipients()).devices
+            for device in (e for e in offline.get(value.name, ()) if e not in devices):
+                if not newest or versions.get(device.id) != newest:
+                    skipped.add(device.name)
+                elif value.version > newest:
+                    devices.append(device)
+                    delayed.add(device.name)
+        if skipped:
+            skipped &= self.holders.skipped_standbys(deployment, secret)
+        warnings = []
+        if names := join_truncated(sorted(delayed)):
+            advice = "if one is lost, revoke it and set another value"
+            warnings.append(f"offline standbys get the value on reconnecting: {names}; {advice}")
+        if names := join_truncated(sorted(skipped)):
+            advice = "run `edgectl secret sync` when they are back"
+            warnings.append(f"offline standbys did not get the value: {names}; {advice}")
+        return [f"warning: {each}" for each in warnings]
 
     def seal_stored_values(
         self, names: Sequence[str], scope: str, deployment: Deployment | None

@@ -131,6 +131,29 @@ class SecretEligibility(Struct, kw_only=True):
         """Return the devices that get secret ``name`` of a deployment."""
         return self._chosen(deployment, name, self._allowed(deployment.scope).values())
 
+    def offline_candidates(
+        self, deployment: Deployment, name: str
+    ) -> dict[str, list[EnrolledDevice]]:
+        """Return the approved offline devices that may use a secret, by their value's full name."""
+        allowed = self._allowed(deployment.scope)
+        offline = [view.name for view in self.placement.nodes if not view.reporting]
+        pairs = ((each.name, node) for each in deployment.workloads for node in offline)
+        candidates: dict[str, list[EnrolledDevice]] = {}
+        for node in sorted(recipients.devices_using_secret(deployment, name, allowed, pairs)):
+            device = allowed[node]
+            if not self.needs_approval(device, deployment.scope):
+                value = _value_of(deployment, name, device.site, node)
+                candidates.setdefault(f"{deployment.name}/{value}", []).append(device)
+        return candidates
+
+    def skipped_standbys(self, deployment: Deployment, name: str) -> set[str]:
+        """Return the devices that would get a secret if all were online, unless others stand in."""
+        allowed = self._allowed(deployment.scope)
+        nodes = tuple(replace(e, reporting=True) for e in self.placement.nodes if e.name in allowed)
+        ideal = recipients.choose_recipients(deployment, name, replace(self.placement, nodes=nodes))
+        chosen = {device.name for device in self.devices_receiving_secret(deployment, name)}
+        return set(ideal) - chosen if len(ideal) > len(chosen) else set()
+
     def _chosen(
         self, deployment: Deployment, name: str, eligible: Iterable[EnrolledDevice]
     ) -> tuple[EnrolledDevice, ...]:

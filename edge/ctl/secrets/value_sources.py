@@ -1,7 +1,9 @@
 """Reads the values for `edgectl secret set` from a file, from stdin, or from a folder."""
 
 import codecs
+import re
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from edge import files
@@ -14,6 +16,7 @@ MAX_PROBLEMS_SHOWN = 20
 _IGNORED_PREFIXES = (".", "#", "__macosx", "thumbs.db", "desktop.ini")
 _IGNORED_SUFFIXES = ("~", ".bak", ":zone.identifier")
 """These two match the files that editors and file managers leave behind."""
+_BINARY = re.compile(rb"[\x00-\x08\x0e-\x1f]")
 
 
 def read_file(source: str) -> bytes:
@@ -26,7 +29,7 @@ def read_file(source: str) -> bytes:
     return check_secret_size(content)
 
 
-def read_folder(folder: Path) -> dict[str, bytes]:
+def read_folder(folder: Path, warn: Callable[[str], None] | None = None) -> dict[str, bytes]:
     """Return the values by site or device name; raise with the problems of all files."""
     values = {}
     seen: dict[str, Path] = {}
@@ -45,11 +48,46 @@ def read_folder(folder: Path) -> dict[str, bytes]:
             except (ConfigError, StoreError) as error:
                 problems.append(f"{path.name}: {error}")
     if problems:
-        details = join_truncated(problems, MAX_PROBLEMS_SHOWN, separator="\n  ")
-        raise ConfigError(f"cannot use the files in {folder}; no value was set:\n  {details}")
+        details = join_truncated(problems, MAX_PROBLEMS_SHOWN, separator="; ")
+        raise ConfigError(f"cannot use the files in {folder}; no value was set: {details}")
     if not values:
         raise ConfigError(f"cannot find a value in {folder}: add a file for each site or device")
+    if warn:
+        _report_oddities({seen[target]: content for target, content in values.items()}, warn)
     return values
+
+
+def _report_oddities(contents: dict[Path, bytes], warn: Callable[[str], None]) -> None:
+    by_oddity: dict[str, list[str]] = {}
+    for path, content in contents.items():
+        if oddity := describe_oddity(content):
+            by_oddity.setdefault(oddity, []).append(str(path))
+    for oddity, paths in by_oddity.items():
+        warn(f"warning: {join_truncated(paths, MAX_PROBLEMS_SHOWN)}: {oddity}")
+
+
+def describe_oddity(content: bytes) -> str:
+    """Describe what an editor has probably added to a value; "" for clean text or binary data."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"\0" in content:
+        return "the value is stored as UTF-16; save it as UTF-8"
+    if content.startswith(codecs.BOM_UTF8):
+        return "the value begins with a byte order mark, which is stored too; save it without one"
+    if _BINARY.search(content):
+        return ""
+    try:
+        return _describe_stray_characters(content.decode())
+    except UnicodeDecodeError:
+        return "the value is stored as it is, with any line ending; if it is text, save it as UTF-8"
+
+
+def _describe_stray_characters(text: str) -> str:
+    if len(text.strip().splitlines()) > 1:
+        return ""
+    if text != text.strip():
+        return "the value begins or ends with a space or newline, which is stored too"
+    if not text.expandtabs().isprintable():
+        return "the value has an invisible character, which is stored too"
+    return ""
 
 
 def _list_files(folder: Path) -> list[Path]:

@@ -30,6 +30,7 @@ def test_all_bad_files_are_named_at_once(tmp_path):
     with pytest.raises(ConfigError) as caught:
         read_folder(tmp_path)
     assert all(name in str(caught.value) for name in (*bad, "pipe"))
+    assert str(caught.value).isprintable(), "edgectl replaces line breaks in an error"
 
 
 @pytest.mark.parametrize("name", [".", "absent"])
