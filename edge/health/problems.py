@@ -69,6 +69,7 @@ class Kind(Enum):
     DISK_LOW = _Names("devices", "disk-filling")
 
     SITE_UNREACHABLE = _Names("sites")
+    SITE_FAILOVER_LIMITED = _Names("sites")
     SITE_TOO_LARGE = _Names("sites")
     FAILURE_TIMEOUT_IGNORED = _Names("sites")
     ADDRESS_CONFLICT = _Names("address", "address-conflict")

@@ -9,7 +9,7 @@ from edge.health.addresses import unavailable_state
 from edge.health.devices import DOWN_STATES, REPLACE_ADVICE
 from edge.health.problems import Kind, Problem, device_subject, site_subject
 from edge.health.rows import FleetRows
-from edge.names import deployment_of
+from edge.names import deployment_of, is_numbered_at_site
 from edge.placement import replicated
 from edge.quorum import quorum_size
 from edge.text_utils import join_truncated
@@ -39,6 +39,29 @@ def check_sizes(rows: FleetRows) -> Iterator[Problem]:
                 f"upgrade edge-node on {join_truncated(old)} to exceed {limit} devices per site"
             )
         yield Problem(Kind.SITE_TOO_LARGE, site_subject(site), "notice", summary, advice)
+
+
+def check_old_members(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the sites whose failover plan omits replicas or secrets, as after a downgrade."""
+    old: dict[str, list[str]] = {}
+    for device in rows.devices.values():
+        if 0 < device.schema < schemas.SITE_SCHEMA and device.approved and not device.trouble:
+            old.setdefault(device.site, []).append(device.name)
+    affected: dict[str, set[str]] = {}
+    for workload in rows.workloads:
+        if not old or workload.spec is None or workload.spec.failover == "none":
+            continue
+        has_site_secret = "site" in workload.spec.secrets_per.values()
+        for row in workload.replicas:
+            if row.site in old and (has_site_secret or is_numbered_at_site(row.slot)):
+                affected.setdefault(row.site, set()).add(row.slot)
+    for site, slots in sorted(affected.items()):
+        summary = (
+            f"site {site}: {join_truncated(sorted(slots))} cannot fail over,"
+            f" because edge-node on {join_truncated(old[site])} is too old"
+        )
+        kind = Kind.SITE_FAILOVER_LIMITED
+        yield Problem(kind, site_subject(site), "notice", summary, "run `edgectl upgrade`")
 
 
 def devices_without_failure_timeout(devices: Sequence[NodeRow]) -> list[str]:

@@ -28,8 +28,9 @@ from edge.model import (
     VolumeStatus,
 )
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
-from edge.names import NodeName, SiteName, Slot
+from edge.names import NodeName, SiteName, Slot, is_numbered_at_site
 from edge.placement import NodeView, facts_labels
+from edge.quorum import quorum_size
 from edge.trust import Ledger
 from edge.units import HOUR
 from hub.fleet.lapsed_revisions import LapsedRevisions, unverifiable_deployments
@@ -99,6 +100,9 @@ class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
     """When the device last came back from being offline; 0.0 if it has not."""
 
 
+TOO_OLD_FOR_SITE = (
+    "its edge-node is too old for the site's per-site replicas or secrets; run `edgectl upgrade`"
+)
 _REPLICATION_CAPABILITY = schemas.FEATURE_PREFIX + REPLICATION_FEATURE
 
 
@@ -128,6 +132,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     """
     presence_since: float = 0.0
     """When the device last went offline or came back; 0.0 if it did neither."""
+    is_too_old_for_site: bool = False
+    """Whether the device is left out of its site's failover plan, and gets no replicas."""
 
     @property
     def state(self) -> NodeState:
@@ -168,6 +174,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def not_ready_reason(self) -> str:
         """Return why the device cannot run containers, or "" if it can."""
+        if self.is_too_old_for_site:
+            return TOO_OLD_FOR_SITE
         return self.facts.trouble if self.facts else ""
 
     @property
@@ -349,7 +357,7 @@ def to_scheduler_node(
         device_marks=facts.device_marks,
         cdi_problems=facts.cdi_problems,
         unlimited=facts.unlimited,
-        trouble=facts.trouble,
+        trouble=status.not_ready_reason,
         ports=facts.ports,
     )
 
@@ -382,7 +390,32 @@ def _build_status(
         is_report_outdated=is_outdated and now < returned_at + FIRST_REPORT_TIMEOUT,
         reconnect_by=signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0,
         presence_since=presence.at if presence and not presence.is_online else returned_at,
+        is_too_old_for_site=_is_too_old_for_site(ledger, member.device, signals.reports),
     )
+
+
+def _is_too_old_for_site(
+    ledger: Ledger, device: str, reports: Mapping[str, ReceivedReport]
+) -> bool:
+    """Return whether a site's plan would lose replicas or secrets if a new device had to read it.
+
+    The device joins all the same if it brings replicas, or if the quorum needs its vote.
+    """
+    latest = reports.get(device)
+    if latest is None or latest.schema >= schemas.SITE_SCHEMA:
+        return False
+    site = ledger.site_of(device)
+    plan = ledger.plans.get(site)
+    if plan is None or any("@" not in each.slot for each in latest.report.replicas):
+        return False
+    members = {each.device for each in plan.members}
+    if device in members:
+        return False
+    voters = ledger.voters[site].voters if site in ledger.voters else ()
+    if device in voters and len(members.intersection(voters)) < quorum_size(len(voters)):
+        return False
+    has_site_secrets = any("~" in name for each in plan.members for name in each.sealed)
+    return has_site_secrets or any(is_numbered_at_site(each.slot) for each in plan.slots)
 
 
 def _is_recently_seen(last_seen: float, broker_since: float, now: float) -> bool:

@@ -16,6 +16,7 @@
   processing the last one. A moved replica or a removed device is published at once.
 - Whatever does not fit in one document is omitted and reported. While a device runs an earlier
   release, the plan has only as many devices as that release accepts, and no per-site replicas.
+  A new device that would cost the site such replicas is left out instead (`hub.fleet.devices`).
 """
 
 import math
@@ -190,7 +191,7 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
     sites: dict[str, list[DeviceStatus]] = {}
     for _, status in sorted(statuses.items()):
         is_member = status.is_approved and not status.is_revoked
-        if is_member and status.latest is not None:
+        if is_member and status.latest is not None and not status.is_too_old_for_site:
             sites.setdefault(status.site, []).append(status)
     return sites
 

@@ -253,3 +253,13 @@ def test_replica_that_cannot_leave_a_drained_device_is_listed() -> None:
     assert Kind.DRAIN_UNFINISHED not in {each.kind for each in find_problems(active)}
     (problem,) = (e for e in find_problems(drained) if e.kind is Kind.DRAIN_UNFINISHED)
     assert (problem.subject.slot, problem.needs_attention) == (SLOT, False)
+
+
+@pytest.mark.parametrize("schema", [11, 12])
+def test_downgraded_device_is_named_if_it_limits_failover(schema: int) -> None:
+    web = builders.workload(every="site", replicas=2, failover="available")
+    current = schemas.encode_capabilities(12)
+    state = hub(signed(builders.deployment(workloads=(web,))), schemas=current)
+    state.reports[N2.id] = received_report(N2, schemas=schemas.encode_capabilities(schema))
+    problems = [e for e in find_problems(api_rows(state)) if e.kind.check == "sites"]
+    assert ["n2" in each.summary for each in problems] == [True] * (schema == 11)

@@ -64,7 +64,7 @@ def down(state, **status):
 
 
 def failed_runs(run, count):
-    job = JobStatus(outcome="failed", ended_at=NOW, failures=count)
+    job = JobStatus(outcome="failed", ended_at=NOW, done_at=NOW, failures=count)
     return fleet({"state": "failed", "healthy": False, "job": job}, run=run)
 
 

@@ -10,7 +10,7 @@ from edge import documents, model, placement
 from edge.documents import Assignment, Plan, SiteMember, schemas
 from edge.model import MIB
 from edge.names import NodeName
-from hub.fleet.devices import DeviceStatus
+from hub.fleet.devices import DeviceStatus, LivenessData, device_statuses, to_scheduler_node
 from hub.placement import site_plans
 from hub.placement.moves import DeploymentsToSchedule
 from hub.placement.site_plans import FailoverPlanInput, FailoverPlanUpdate
@@ -450,3 +450,32 @@ def test_duplicate_numbers_are_reallocated():
         [one, other], {"a": numbered_plan("a", {one: 5, other: 5})}
     )
     assert sorted(result.values()) == [1, 5]
+
+
+@pytest.mark.parametrize("slot", ["web/web~home.2", "web/web~home"])
+@pytest.mark.parametrize(
+    ("schema", "voters", "is_member"),
+    [(11, DEVICES, False), (12, DEVICES, True), (11, (N1, N3), True)],
+)
+def test_old_device_joins_a_plan_that_it_cannot_read_only_for_the_quorum(
+    slot: str, schema: int, voters: tuple[Device, ...], *, is_member: bool
+) -> None:
+    documents = [*enrolled(*DEVICES), builders.signed(builders.voters(*voters))]
+    ledger = ledger_of(documents)
+    web = builders.workload(every="site", replicas=2, failover="strict")
+    if "." not in slot:
+        web = replace(web, secrets={"pw": "$PW"}, secrets_per={"pw": "site"})
+    inputs = plan_input(
+        builders.assignment(N1, replicas=(place(slot),)),
+        deployments={"web": builders.deployment(workloads=(web,))},
+        sealed={N2.id: frozenset({"web/pw~home"})},
+    )
+    reports = {}
+    for device, number in ((N1, 12), (N2, 12), (N3, schema)):
+        reports[device.id] = received_report(device, schemas=schemas.encode_capabilities(number))
+        statuses = device_statuses(ledger, LivenessData(reports=reports), builders.NOW)
+        before = ledger.plans.get("home")
+        plan = only(site_plans.build_failover_plans(replace(inputs, statuses=statuses)))
+        ledger = ledger_of([*documents, builders.signed(plan)])
+    assert (plan != before) == (len(plan.members) == 3) == is_member
+    assert bool(to_scheduler_node(statuses["n3"], frozenset()).trouble) != is_member
