@@ -415,10 +415,10 @@ EXHAUSTIVE_PARTS = {
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "compatibility": Part(
-        15,
-        "scripts and files from the manual of 0.3.0, under both releases",
-        integration("released_inputs released_script"),
-        ("edge/ctl/commands", "edge/ctl/compose", "edge/manifest", "edge/api"),
+        25,
+        "scripts, files and a fleet of 0.3.0, under both releases",
+        integration("released_fleet released_inputs released_script"),
+        ("edge/ctl/commands", "edge/ctl/compose", "edge/manifest", "edge/api", "hub/telemetry"),
     ),
     "image-bridge": Part(
         30,

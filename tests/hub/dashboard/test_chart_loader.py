@@ -85,6 +85,14 @@ def test_link_from_before_the_metrics_database_shows_no_series(hub, service):
     assert "freezer" not in get_as_guest(hub, service, "/wall", made_at=written_at - 600)
 
 
+def test_older_link_keeps_its_series_when_the_metrics_database_is_lost(hub, service):
+    path = hub.writer.series.database.path
+    get_as_guest(hub, service, "/wall", made_at=path.stat().st_mtime + 1)
+    hub.run(service._save_series_filters())  # noqa: SLF001 - starting it needs a certificate
+    path.unlink()
+    assert [each.series for each in hub.writer.share_links] == [("*",)]
+
+
 def test_link_with_a_filter_shows_no_reading_in_alerts_or_events(hub, service):
     text = "sales_total was above 5, peak 4711"
     alert = AlertRow(
