@@ -17,7 +17,14 @@ from edge.errors import WireError
 from edge.sealing import PairKey
 
 FLOW_WINDOW_BYTES = 128 * 1024
-"""The most unread bytes in each direction of a remote call; 0.5 s on a mobile connection."""
+"""The most unread bytes in each direction at the start of a remote call."""
+CREDIT_STEP_BYTES = FLOW_WINDOW_BYTES // 4
+"""A receiver returns credit once it has read this much."""
+EXTRA_CREDIT_BYTES = 96 * 1024
+"""Added to a receiver's first credit, to widen the window. Release 0.4.0 may leave it unused.
+
+It exceeds any credit for read data, so the two can be told apart. A hub buffers two whole windows.
+"""
 CHUNK_BYTES_MAX = 16 * 1024
 """The largest data chunk in bytes; small, so that a transfer does not delay deployments."""
 CHUNK_OVERHEAD = 32
@@ -45,6 +52,9 @@ class DataChunk(msgspec.Struct, frozen=True):
 
 class FlowCreditGranted(msgspec.Struct, frozen=True):
     """Flow control event: the peer has room for more data."""
+
+    read: int = 0
+    """The cost of the chunks that the peer has read since its last credit."""
 
 
 class EndOfStream(msgspec.Struct, frozen=True):
@@ -81,6 +91,7 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     """Bytes that the peer may still send."""
     _consumed: int = 0
     """Bytes that were read here but not yet returned to the peer as flow control credit."""
+    _extra_credit: int = EXTRA_CREDIT_BYTES
 
     def can_send(self, chunk: bytes) -> bool:
         """Return whether flow control allows sending this chunk now."""
@@ -94,13 +105,14 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     def mark_chunk_read(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
         self._consumed += flow_credit_cost(chunk)
-        if self._consumed < FLOW_WINDOW_BYTES // 4:
+        if self._consumed < CREDIT_STEP_BYTES:
             return b""
         return self.encode_flow_credit()
 
     def encode_flow_credit(self) -> bytes:
         """Return an encrypted flow control message; with zero credit it is a keepalive."""
-        amount = self._consumed
+        amount = self._consumed + self._extra_credit
+        self._extra_credit = 0
         self._consumed = 0
         self._granted += amount
         return self.seal(CREDIT_RECORD + amount.to_bytes(4, "big"))
@@ -155,8 +167,9 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
             return DataChunk(rest)
         if kind == CREDIT_RECORD:
             granted = int.from_bytes(rest, "big")
-            self.send_credit = min(self.send_credit + granted, FLOW_WINDOW_BYTES)
-            return FlowCreditGranted()
+            widest = FLOW_WINDOW_BYTES + EXTRA_CREDIT_BYTES
+            self.send_credit = min(self.send_credit + granted, widest)
+            return FlowCreditGranted(read=granted % EXTRA_CREDIT_BYTES)
         return EndOfStream() if kind == FINISH_RECORD else _end(kind, rest)
 
 

@@ -27,7 +27,7 @@ from node.lazy_service import OptionalService
 from node.remote import call as calls
 from node.remote.call import HandlerContext, HandlerSpec, RemoteCall
 from node.remote.handlers import HANDLERS
-from node.remote.stream import CallStream, run_in_background
+from node.remote.stream import CallStream, FramePublisher, run_in_background
 
 HANDSHAKE_RATE_LIMIT = RateLimit(burst=64.0, per_second=8.0)
 """Rate limit for new remote calls. A web page behind a port-forward opens a dozen at once."""
@@ -81,6 +81,10 @@ class CallDispatcher(OptionalService):
     ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=MAX_PENDING_HANDSHAKES))
     """Calls whose result has been sent; late frames for them are ignored."""
     _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE_LIMIT))
+    _publisher: FramePublisher = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._publisher = FramePublisher(self.publish, self.clock)
 
     def receive(self, payload: bytes) -> None:
         """Handle a frame; an invalid one is counted and otherwise ignored."""
@@ -139,12 +143,7 @@ class CallDispatcher(OptionalService):
         if data is None:
             return
         del self.pending[frame.call]
-
-        async def publish(part: bytes) -> bool:
-            reply = RemoteCallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
-            return await self._send(reply)
-
-        stream = CallStream(pending.channel, publish)
+        stream = CallStream(frame.call, pending.channel, self._publisher)
         active = ActiveCall(stream=stream, last_frame_at=self.clock())
         is_full = len(self.active) >= MAX_CALLS
         self.active[frame.call] = active
@@ -166,7 +165,7 @@ class CallDispatcher(OptionalService):
     ) -> None:
         """Serve one remote call, and always send its result to the client."""
         try:
-            async with asyncio.TaskGroup() as group:
+            async with active.stream.tasks as group:
                 watchdog = group.create_task(self._cancel_when_idle(active))
                 result = await self._outcome(active.stream, pending, data)
                 watchdog.cancel()
@@ -298,7 +297,7 @@ class CallDispatcher(OptionalService):
                 self.ended.append(call_id)
 
     async def _send(self, frame: RemoteCallFrame) -> bool:
-        return await self.publish(frames.encode(frame))
+        return await self._publisher.send(frame)
 
 
 def _reason(error: Exception) -> str:

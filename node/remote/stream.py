@@ -6,11 +6,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 
 from edge.errors import Unreachable
-from edge.remote import channel
+from edge.remote import channel, frames
 from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
+from edge.remote.congestion import CongestionWindow, SentFrame
+from edge.remote.frames import RemoteCallFrame
 
-FramePublisher = Callable[[bytes], Awaitable[bool]]
-"""Sends an encrypted frame to the hub; returns whether it arrived."""
+FRAMES_IN_FLIGHT_MAX = 12
+"""A broker allows 20 unacknowledged messages; the rest is for heartbeats, leases and reports."""
+WINDOW_MIN_BYTES = 4096
+"""Lets keystrokes and log lines go without waiting for each other."""
 
 
 @asynccontextmanager
@@ -25,45 +29,84 @@ async def run_in_background(work: Coroutine[object, object, None]) -> AsyncItera
         raise group.exceptions[0] from None
 
 
+class FramePublisher:
+    """Publishes the frames of all of a device's calls, which share one congestion window."""
+
+    def __init__(
+        self, publish: Callable[[bytes], Awaitable[bool]], clock: Callable[[], float]
+    ) -> None:
+        self._publish = publish
+        self._clock = clock
+        self._window = CongestionWindow(minimum=WINDOW_MIN_BYTES)
+        self._frames_in_flight = 0
+        self._acknowledged = asyncio.Event()
+        self._turn = asyncio.Lock()
+
+    async def wait_for_room(self) -> None:
+        """Wait until the link has room for a chunk. Calls take turns."""
+        async with self._turn:
+            while not self._window.has_room or self._frames_in_flight >= FRAMES_IN_FLIGHT_MAX:
+                self._acknowledged.clear()
+                await self._acknowledged.wait()
+
+    def send(self, frame: RemoteCallFrame) -> Coroutine[object, object, bool]:
+        """Count a frame at once. The coroutine publishes it, and returns whether it arrived."""
+        payload = frames.encode(frame)
+        self._frames_in_flight += 1
+        return self._deliver(payload, self._window.add(len(payload), self._clock()))
+
+    async def _deliver(self, payload: bytes, sent: SentFrame) -> bool:
+        try:
+            if has_arrived := await self._publish(payload):
+                self._window.adapt(sent, self._clock())
+            return has_arrived
+        finally:
+            self._frames_in_flight -= 1
+            self._window.remove(sent)
+            self._acknowledged.set()
+
+
 class CallStream:
     """The two-way byte stream of a remote call, between its handler and the operator's client."""
 
-    def __init__(self, sealed: RemoteCallChannel, publish: FramePublisher) -> None:
-        """``sealed`` encrypts and decrypts the frames, and ``publish`` sends them to the hub."""
+    def __init__(self, call: bytes, sealed: RemoteCallChannel, publisher: FramePublisher) -> None:
+        self.tasks = asyncio.TaskGroup()
+        """Publishes the frames in their order. The handler must run inside this group."""
+        self._call = call
         self._channel = sealed
-        self._publish = publish
+        self._publisher = publisher
         self._chunks: deque[bytes | None] = deque()
-        self._arrived = asyncio.Event()
-        self._has_credit = asyncio.Event()
-        self._send_lock = asyncio.Lock()  # numbered frames must be sent in order
+        self._changed = asyncio.Event()
+        self._has_lost_frame = False
 
     async def send(self, content: bytes) -> None:
         """Send bytes as flow control allows, in chunks of at most `channel.CHUNK_BYTES_MAX`.
 
-        Raises `Unreachable` if the hub cannot be reached, which ends the call.
+        Raises `Unreachable` if an earlier frame did not reach the hub, which ends the call.
         """
         for chunk in channel.split_chunks(content):
-            while not await self._try_send(chunk):
-                await self._has_credit.wait()
+            await self._publisher.wait_for_room()
+            while not self._channel.can_send(chunk):
+                await self._wait_for_change()
+                await self._publisher.wait_for_room()
+            self._start_sending(self._channel.encode_chunk(chunk))
 
     async def take(self) -> bytes | None:
         """Return the next chunk from the operator, None when no more will come."""
         while not self._chunks:
-            self._arrived.clear()
-            await self._arrived.wait()
+            await self._wait_for_change()
         chunk = self._chunks[0]
         if chunk is None:
             return None
         self._chunks.popleft()
-        async with self._send_lock:
-            if credit := self._channel.mark_chunk_read(chunk):
-                await self._send_frame(credit)
+        if credit := self._channel.mark_chunk_read(chunk):
+            self._start_sending(credit)
         return chunk
 
     async def send_final_result(self, result: RemoteCallResult) -> None:
-        """Send the remote call's final result; nothing can be sent afterwards."""
-        async with self._send_lock:
-            await self._send_frame(self._channel.encode_call_result(result))
+        """Send the remote call's final result, after `tasks` has ended."""
+        await self._await_delivery(self._send_record(self._channel.encode_call_result(result)))
+        self._raise_if_broken()
 
     def receive(self, part: bytes) -> RemoteCallResult | None:
         """Handle an encrypted frame from the operator; return it if it ends the remote call.
@@ -76,23 +119,31 @@ class CallStream:
                 self._chunks.append(content)
             case channel.EndOfStream():
                 self._chunks.append(None)
-            case channel.FlowCreditGranted():
-                self._has_credit.set()
             case RemoteCallResult():
                 return message
-            case None:
+            case channel.FlowCreditGranted() | None:
                 pass
-        self._arrived.set()
+        self._changed.set()
         return None
 
-    async def _try_send(self, chunk: bytes) -> bool:
-        async with self._send_lock:
-            if not self._channel.can_send(chunk):
-                self._has_credit.clear()
-                return False
-            await self._send_frame(self._channel.encode_chunk(chunk))
-            return True
+    async def _wait_for_change(self) -> None:
+        self._raise_if_broken()
+        self._changed.clear()
+        await self._changed.wait()
 
-    async def _send_frame(self, part: bytes) -> None:
-        if not await self._publish(part):
+    def _start_sending(self, record: bytes) -> None:
+        self._raise_if_broken()
+        self.tasks.create_task(self._await_delivery(self._send_record(record)))
+
+    def _send_record(self, record: bytes) -> Awaitable[bool]:
+        frame = RemoteCallFrame(call=self._call, kind=frames.ENCRYPTED_FRAME, content=record)
+        return self._publisher.send(frame)
+
+    async def _await_delivery(self, delivery: Awaitable[bool]) -> None:
+        if not await delivery:
+            self._has_lost_frame = True
+            self._changed.set()
+
+    def _raise_if_broken(self) -> None:
+        if self._has_lost_frame:
             raise Unreachable("cannot continue the remote call: the hub is unreachable")

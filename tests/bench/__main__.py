@@ -22,6 +22,7 @@ BENCHES = {
     "upgrade": "uplink traffic of upgrading the daemon and the operating system",
     "crash": "time to recover from kill -9 of a container",
     "reach": "round-trip latency of edgectl exec",
+    "transfer": "duration of edgectl port-forward and cp on a slow link, compared with TCP",
     "net": "connection rate to a service, on one device and across devices",
     "reroute": "failed service requests during rollouts and failover, and DNS latency",
     "firewall": "time to restore the nftables rules after a flush",

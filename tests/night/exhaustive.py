@@ -122,7 +122,7 @@ EXHAUSTIVE_PARTS = {
     "transitions-lab": Part(
         20,
         "a strict database through renames, canaries and drains with faults, also beside 0.4.0",
-        integration("transitions transitions_upgrade"),
+        integration("transitions transitions_upgrade transfers_upgrade"),
         (*ROLLOUTS, "node/failover", "node/lease", "hub/placement"),
     ),
     "placement": Part(

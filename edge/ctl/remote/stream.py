@@ -1,22 +1,23 @@
 """edgectl's end of the encrypted byte stream of a remote call (exec, logs…).
 
-A background thread polls the hub for incoming frames until the call ends. The hub only relays the
-frames, and cannot decrypt them.
+One background thread polls the hub for incoming frames, and another posts the outgoing ones in
+batches. The hub only relays the frames, and cannot decrypt them.
 """
 
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Self
 
+from edge.api.calls import FRAMES_MAX
 from edge.ctl.hub.api import HUB_ERROR_PREFIX, HubClient
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError, RequestError, WireError
 from edge.remote import channel, frames
-from edge.remote.channel import DataChunk, RemoteCallChannel, RemoteCallResult
+from edge.remote.channel import DataChunk, FlowCreditGranted, RemoteCallChannel, RemoteCallResult
+from edge.remote.congestion import QUEUE_DELAY, CongestionWindow, SentFrame
 from edge.remote.frames import RemoteCallFrame
 from edge.units import MIB
 
@@ -43,12 +44,20 @@ class HubFrameTransport:
         self._out = out
         self._back = back
         self._after = 0
+        self.round_trip = 0.0
+        """Seconds that the last `send` took."""
 
     def send(self, kind: int, content: bytes, audit_record: bytes = b"") -> None:
         """Send one frame."""
-        frame = RemoteCallFrame(call=self.call, kind=kind, content=content)
+        began_at = time.monotonic()
+        self.send_batch(kind, [content], audit_record)
+        self.round_trip = time.monotonic() - began_at
+
+    def send_batch(self, kind: int, contents: Iterable[bytes], audit_record: bytes = b"") -> None:
+        """Send frames in one request."""
+        batch = (RemoteCallFrame(call=self.call, kind=kind, content=each) for each in contents)
         try:
-            self._out.send_frames_to_device(self.node, [frames.encode(frame)], audit_record)
+            self._out.send_frames_to_device(self.node, map(frames.encode, batch), audit_record)
         except RequestError as error:
             raise _call_error(self.node, error) from error
 
@@ -66,17 +75,22 @@ class DeviceStream:
     """The two-way byte stream of a remote call (exec, logs…); usable as a context manager."""
 
     def __init__(self, sealed: RemoteCallChannel, transport: HubFrameTransport) -> None:
-        """Start the receiving thread."""
+        """Start the threads."""
         self._channel = sealed
         self._transport = transport
         self._chunks: deque[bytes] = deque()
         self._end: RemoteCallResult | None = None
         self._failure: EdgeError | None = None
-        self._send_lock = threading.Lock()  # numbered frames must be sent in order
-        self._changed = threading.Condition()  # acquire only after the send lock
+        self._outbox: list[bytes] = []
+        self._unread: deque[SentFrame] = deque()
+        # A chunk and its credit may each have to wait for an earlier request to the hub.
+        self._window = CongestionWindow(
+            minimum=channel.CREDIT_STEP_BYTES, queue_delay=QUEUE_DELAY + 2 * transport.round_trip
+        )
+        self._changed = threading.Condition()
         self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE_DELAY
-        self._receiver = threading.Thread(target=self._receive, name="call", daemon=True)
-        self._receiver.start()
+        self._receiver = self._start_thread(self._receive)
+        self._start_thread(self._post_outbox)
 
     def __enter__(self) -> Self:
         """Return the stream for use in a ``with`` block."""
@@ -104,14 +118,14 @@ class DeviceStream:
     def send(self, content: bytes) -> None:
         """Send bytes when flow control allows; raise if the remote call has ended."""
         for chunk in channel.split_chunks(content):
-            while not self._encode_and_send(partial(self._encode_chunk, chunk)):
-                with self._changed:
-                    self._changed.wait_for(
-                        lambda each=chunk: self.has_ended or self._channel.can_send(each)  # type: ignore[misc]
-                    )
+            with self._changed:
+                self._changed.wait_for(partial(self._is_writable, chunk))
                 if self.has_ended:
                     self._raise_error()
                     return
+                cost = channel.flow_credit_cost(chunk)
+                self._unread.append(self._window.add(cost, time.monotonic()))
+                self._enqueue(partial(self._channel.encode_chunk, chunk))
 
     def take(self, within: float | None = None) -> bytes | None:
         """Return the next chunk, or None after a clean end.
@@ -128,7 +142,7 @@ class DeviceStream:
             self._raise_error()
             return None
         # Sends flow control credit to the device, if some is due.
-        self._encode_and_send(lambda: self._channel.mark_chunk_read(chunk))
+        self._enqueue(lambda: self._channel.mark_chunk_read(chunk))
         return chunk
 
     def read_all(self, limit: int, idle_timeout: float | None) -> bytes:
@@ -147,29 +161,25 @@ class DeviceStream:
 
     def send_eof(self) -> None:
         """Signal the end of input to the device."""
-        self._encode_and_send(self._channel.encode_end_of_stream)
+        self._enqueue(self._channel.encode_end_of_stream)
 
     def close(self) -> None:
         """End the remote call on this machine and on the device."""
-        if not self.has_ended:
-            with suppress(EdgeError):  # the device times out by itself
-                self._encode_and_send(lambda: self._channel.encode_call_result(RemoteCallResult()))
+        with self._changed:
+            self._enqueue(lambda: self._channel.encode_call_result(RemoteCallResult()))
+            self._changed.wait_for(lambda: self.has_ended or not self._outbox)
         self._receiver.join(CLOSE_TIMEOUT)
 
-    def _encode_chunk(self, chunk: bytes) -> bytes | None:
-        """Encode a chunk; return None if the remote call ended or flow control blocks it."""
-        if self.has_ended or not self._channel.can_send(chunk):
-            return None
-        return self._channel.encode_chunk(chunk)
+    def _is_writable(self, chunk: bytes) -> bool:
+        """Return whether `send` would not block."""
+        return self.has_ended or (self._window.has_room and self._channel.can_send(chunk))
 
-    def _encode_and_send(self, encode: Callable[[], bytes | None]) -> bool:
-        """Call ``encode`` under the locks and send its frame; return False if it made none."""
-        with self._send_lock:
-            with self._changed:
-                frame = encode()
-            if frame:
-                self._transport.send(frames.ENCRYPTED_FRAME, frame)
-            return bool(frame)
+    def _enqueue(self, encode: Callable[[], bytes]) -> None:
+        """Queue a record, if ``encode`` makes one. The lock keeps the records' numbers in order."""
+        with self._changed:
+            if not self.has_ended and (record := encode()):
+                self._outbox.append(record)
+                self._changed.notify_all()
 
     def _raise_error(self) -> None:
         """Raise the error that ended the call, if there was one."""
@@ -180,23 +190,43 @@ class DeviceStream:
             code = ExitCode.NOT_ALLOWED if is_refusal else ExitCode.FAILURE
             raise CommandExit(code, f"{self._transport.node}: {self._end.problem}")
 
-    def _receive(self) -> None:
-        """Receive frames until the call ends."""
+    def _start_thread(self, step: Callable[[], None]) -> threading.Thread:
+        thread = threading.Thread(target=self._repeat, args=(step,), name="call", daemon=True)
+        thread.start()
+        return thread
+
+    def _repeat(self, step: Callable[[], None]) -> None:
+        """Repeat a step until the call ends. For a bug, Python prints the traceback."""
+        failure: EdgeError = WireError("the remote call failed because of a bug in edgectl")
         try:
             while not self.has_ended:
-                left = self._keepalive_at - time.monotonic()
-                if left <= 0:
-                    self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
-                    self._encode_and_send(self._channel.encode_flow_credit)
-                for frame in self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT)):
-                    self._handle_frame(frame)
+                step()
         except EdgeError as error:
-            self._failure = error
+            failure = error
         finally:
             with self._changed:
-                if not self.has_ended:  # Python prints the traceback
-                    self._failure = WireError("the remote call failed because of a bug in edgectl")
+                if not self.has_ended:
+                    self._failure = failure
                 self._changed.notify_all()
+
+    def _post_outbox(self) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: self._outbox or self.has_ended)
+            if self.has_ended:
+                return
+            batch = self._outbox[:FRAMES_MAX]
+        self._transport.send_batch(frames.ENCRYPTED_FRAME, batch)
+        with self._changed:
+            del self._outbox[: len(batch)]
+            self._changed.notify_all()
+
+    def _receive(self) -> None:
+        left = self._keepalive_at - time.monotonic()
+        if left <= 0:
+            self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
+            self._enqueue(self._channel.encode_flow_credit)
+        for frame in self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT)):
+            self._handle_frame(frame)
 
     def _handle_frame(self, frame: RemoteCallFrame) -> None:
         if frame.kind == frames.UNKNOWN_CALL_FRAME:
@@ -210,7 +240,18 @@ class DeviceStream:
                 self._chunks.append(message.content)
             elif isinstance(message, RemoteCallResult):
                 self._end = message
+            elif isinstance(message, FlowCreditGranted):
+                self._acknowledge(message.read)
             self._changed.notify_all()
+
+    def _acknowledge(self, read: int) -> None:
+        """Remove the chunks that the device has read. Only the last one's credit came at once."""
+        while read > 0 and self._unread:
+            chunk = self._unread.popleft()
+            self._window.remove(chunk)
+            read -= chunk.size
+            if read <= 0:
+                self._window.adapt(chunk, time.monotonic())
 
 
 def _call_error(node: str, error: RequestError) -> EdgeError:

@@ -4,12 +4,14 @@ import asyncio
 import os
 from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest import mock
 
 import msgspec
 import pytest
 
 from edge import audit, conditions, documents
 from edge.documents import Command
+from edge.errors import WireError
 from edge.model import ReplicaStatus
 from edge.remote import frames, handshake
 from edge.remote.bodies import RestartRequest
@@ -21,11 +23,11 @@ from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.device import identity, journal
 from node.device.device import open_device_state
-from node.remote.call import HandlerContext
+from node.remote.call import HandlerContext, HandlerSpec
 from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, CallDispatcher
 from node.settings import Settings
 from tests.support import builders as a
-from tests.support import replicas
+from tests.support import replicas, virtual_time
 from tests.support.fake_runtime import FakeRuntime
 
 SLOT = "web/web.1"
@@ -365,3 +367,54 @@ async def test_a_restart_outside_the_operating_hours_is_refused(target, dispatch
     target.agent.observed = ObservedState(containers=(CONTAINER,), statuses=(paused,))
     caller = await start_call(target, dispatcher)
     assert "operating hours" in str(await caller.wait_for_end())
+
+
+def download(folder, rate, *, lost_frame=0):
+    """Send 2 MB over a link with a 50 ms round trip; return the seconds and the longest queue."""
+    results = []
+
+    async def run():
+        loop = asyncio.get_running_loop()
+        target = FakeDevice(folder)
+        sent_at = [0.0]
+        waits = []
+
+        async def publish(payload):
+            sent_at.append(max(sent_at[-1], loop.time()) + len(payload) / rate)
+            waits.append(sent_at[-1] - loop.time())
+            is_lost = len(waits) == lost_frame
+            await asyncio.sleep(waits[-1] + 0.05)
+            return not is_lost and await target.publish(payload)
+
+        async with asyncio.TaskGroup() as tasks:
+            context = target.dispatcher(tasks).context
+            calls = CallDispatcher(context=context, tasks=tasks, publish=publish, clock=loop.time)
+            began_at = loop.time()
+            caller = await start_call(target, calls)
+            received = 0
+            while chunk := getattr(
+                caller.channel.receive((await caller.receive()).content), "content", b""
+            ):
+                received += len(chunk)
+                if credit := caller.channel.mark_chunk_read(chunk):
+                    caller.send(frames.ENCRYPTED_FRAME, credit)
+            assert received == 2_000_000
+            results.extend((loop.time() - began_at, max(waits)))
+
+    handler = HandlerSpec(serve=lambda _, stream: stream.send(bytes(2_000_000)))
+    with mock.patch("node.remote.dispatcher.HANDLERS", {"restart": handler}):
+        virtual_time.run(run())
+    return results
+
+
+@pytest.mark.parametrize("rate", [2_500_000, 30_000])
+def test_a_download_fills_the_link_without_flooding_it(tmp_path, rate):
+    seconds, longest_wait = download(tmp_path, rate)
+    assert seconds < 2 * 2_000_000 / rate
+    assert longest_wait < 0.05 + 17_000 / rate
+
+
+def test_a_download_that_loses_a_frame_fails(tmp_path):
+    with pytest.raises(ExceptionGroup) as raised:
+        download(tmp_path, 2_500_000, lost_frame=50)
+    assert raised.group_contains(WireError)
