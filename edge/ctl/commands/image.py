@@ -116,8 +116,8 @@ def build(  # noqa: PLR0913 - one parameter for each option
     network_text = card.prepare_network_file(network_text, read_optional_file(wifi, FILE_BYTES_MAX))
     settings = ConfigPartitionFiles(join=join_text, network=network_text)
     image_build.check_output_path(output)
-    if selected.recipe.warning:
-        terminal.print_message(f"warning: {selected.recipe.warning}")
+    for warning in recipe.find_warnings(selected.recipe, selected.options):
+        terminal.print_message(f"warning: {warning}")
     floor = find_upgrade_floor(joinfile.parse(join_text))
     with progress_bar.show_progress("building") as report:
         built = releases.build_image(selected, settings, floor, output, report)

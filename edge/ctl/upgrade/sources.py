@@ -15,7 +15,7 @@ from edge.ctl.upgrade.plan import Kind, kind_of
 from edge.ctl.upgrade.release_store import LocalRelease
 from edge.errors import ConfigError, TrustError
 from edge.image import releases
-from edge.image.content import systems
+from edge.image.content import recipe, systems
 from edge.manifest import scalars
 from edge.manifest.fields import TomlTable
 from edge.units import KIB
@@ -36,8 +36,8 @@ def build_systems(
             continue
         if sys.platform != "linux":
             raise ConfigError(f"cannot build {system.name}: that needs a Linux machine")
-        if system.recipe.warning:
-            notify(f"warning: {system.recipe.warning}")
+        for warning in recipe.find_warnings(system.recipe, system.options):
+            notify(f"warning: {warning}")
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
         found.append(LocalRelease(built.release, built.files))

@@ -6,6 +6,7 @@ to copy in) and ``hooks`` (scripts that run on the installed system).
 """
 
 import tomllib
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, get_args
@@ -32,6 +33,8 @@ OPTIONAL_FIELD_TYPES = {
     "boot": str,
     "warning": str,
 }
+OLD_U_BOOT_SUITES = frozenset({"bookworm", "trixie"})
+"""Their U-Boot is older than 2025.07, and cannot count boot attempts."""
 SSH_PACKAGE = "openssh-server"
 """The SSH server package, installed only if the operator provides an SSH key."""
 BASE_KERNEL_CMDLINE = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
@@ -102,6 +105,22 @@ def _validate(table: dict[str, Any]) -> str:
     if any(len(source.split()) < 2 for source in table.get("sources", ())):  # noqa: PLR2004
         return 'each source needs a suite and a component, as in "trixie-backports main"'
     return ""
+
+
+def find_warnings(recipe: ImageRecipe, build_options: BuildOptions) -> Iterator[str]:
+    """Yield the recipe's own warning, and the reasons why a failed boot would not roll back."""
+    if recipe.warning:
+        yield recipe.warning
+    hook = recipe.common / "hooks/essential"
+    script = "\n".join(read_recipe_list_file(hook))
+    needed = ["boot-watchdog", *(["boot-counter"] if recipe.boot == "systemd-boot" else [])]
+    if missing := " or ".join(each for each in needed if each not in script):
+        risk = "so a device whose upgrade fails to boot may need a visit"
+        advice = "copy `essential` and `boot-counter` from Tutti's firmware-images/common/hooks"
+        yield f"{hook} does not install {missing}, {risk}; {advice}"
+    if recipe.suite in OLD_U_BOOT_SUITES and "u-boot-rpi" in debian_packages(recipe, build_options):
+        risk = "cannot roll back a system that fails before its initrd finds the disk"
+        yield f"this image's U-Boot for the Raspberry Pi {risk}; prefer Raspberry Pi OS there"
 
 
 def debian_packages(recipe: ImageRecipe, build_options: BuildOptions) -> tuple[str, ...]:

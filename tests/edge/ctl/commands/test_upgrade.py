@@ -3,7 +3,9 @@
 import hashlib
 import itertools
 import json
+import shutil
 import time
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -368,3 +370,28 @@ def test_the_plan_warns_of_firmware_that_cannot_count_boot_attempts(
     assert ("initrd" in operator.out + operator.err) == bool(expected)
     assert operator.run("upgrade", file, "--dry-run", "-o", "json") == 0
     assert json.loads(operator.out).get("limited_rollback", {}) == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "removed", "expected"),
+    [
+        ("", "no such line", set()),
+        ("", "boot-counter", {"boot-counter"}),
+        ("", "boot-watchdog", {"boot-watchdog", "boot-counter"}),
+        ("firmware = true", "no such line", {"U-Boot"}),
+    ],
+)
+def test_a_system_that_cannot_roll_back_a_boot_gets_a_warning(
+    operator, monkeypatch, settings, removed, expected
+):
+    recipes = shutil.copytree(Path(__file__).parents[4] / "firmware-images", operator.folder / "r")
+    hook = recipes / "common/hooks/essential"
+    hook.write_text("\n".join(e for e in hook.read_text().splitlines() if removed not in e))
+    built = image(operator.folder, b"new", boot="systemd-boot")
+    new = LocalRelease(replace(built.release, architecture="arm64"), built.files)
+    monkeypatch.setattr(images, "build_release", lambda *_: new)
+    operator.report("n1", "boot-counter/loader", system="shop", architecture="arm64")
+    file = operator.folder / "upgrade.toml"
+    file.write_text(f'[system.shop]\nrecipe = "debian-arm64"\n{settings}')
+    assert operator.run("upgrade", file, "--dry-run", "--recipes", recipes) == 0
+    assert {e for e in ("boot-counter", "boot-watchdog", "U-Boot") if e in operator.err} == expected
