@@ -1,6 +1,6 @@
 """Combines the units' decisions into limits for the reconciler and for the failover rules."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -53,18 +53,26 @@ def limit_replicas(
         checked={slot: each.version for slot, each in assigned.items()},
         waits=waits | {slot: each.wait for slot, each in pairs if each.wait},
         stops={slot: each.stop for slot, each in pairs if each.stop},
-        finished={
-            slot: each.record.history.finished
-            for each in stored
-            for slot in each.unit.slots
-            if each.record and each.record.history.finished
-        },
+        finished=dict(pair for each in stored for pair in _finished_jobs(each, assigned)),
         handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
         in_handover=frozenset(slot for slot, each in pairs if each.move in EXCLUSIVE_STEPS),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         writers={slot: revision for each in in_use for slot, revision in _writers(each).items()},
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
     )
+
+
+def _finished_jobs(
+    inputs: UnitInput, assigned: Mapping[str, ReplicaPlace]
+) -> Iterator[tuple[str, int]]:
+    """Yield the items of `DataDecision.finished`."""
+    record = inputs.record
+    if record and record.history.finished:
+        yield from ((slot, record.history.finished) for slot in inputs.unit.slots)
+    if record and record.role in {"primary", "promoting"}:
+        for slot, revision in record.history.marks.finished:
+            if slot in assigned and assigned[slot].version == revision:
+                yield slot, revision
 
 
 def _writers(decided: DecidedUnit) -> dict[str, int]:

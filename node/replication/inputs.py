@@ -80,6 +80,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     has_healthy_revision: bool = False
     """Whether all of the deployment's replicas here are healthy at `revision`."""
     has_failed_revision: bool = False
+    finished_jobs: Mapping[str, int] = {}
+    """Replica ID → the revision in which that run-once job has filled the volumes."""
 
 
 class MoveRequest(Struct, frozen=True, kw_only=True):

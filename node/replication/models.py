@@ -88,6 +88,10 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The last revision that could change the data."""
     writer: Counter = 0
     """The highest revision of the replicas that use the data. Release 0.4.0 drops this field."""
+    finished: Annotated[
+        tuple[tuple[SlotName, Counter], ...], Meta(max_length=MAX_UNIT_REPLICAS)
+    ] = ()
+    """The run-once jobs whose output is in the data, with their revisions. 0.4.0 drops it too."""
     is_updating: bool = False
     """Whether that revision has yet to become healthy, and finish its one-time jobs."""
     is_retry: bool = False

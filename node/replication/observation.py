@@ -1,6 +1,6 @@
 """Gathers the input for a unit's decision from the daemon's documents, mesh and containers."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -9,7 +9,7 @@ from edge import conditions
 from edge.conditions import FAILING_STATES
 from edge.model import ReplicaStatus
 from edge.names import Slot, deployment_of
-from edge.placement import volumes
+from edge.placement import data_moves, volumes
 from edge.placement.takeover_order import rendezvous_hash
 from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
@@ -212,6 +212,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             term=max((places[each].term for each in slots if each in places), default=0),
             has_moved=any(places[e].term > 1 for e in slots if e in places and spec.uses_data(e)),
             writer=self._writer(spec),
+            finished_jobs=_finished_jobs(spec, statuses),
             is_running=any(spec.uses_data(each.slot) for each in running),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
@@ -265,6 +266,14 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             has_healthy_revision=all(each and each.healthy for each in statuses),
             has_failed_revision=any(each and each.state in FAILING_STATES for each in statuses),
         )
+
+
+def _finished_jobs(spec: UnitSpec, statuses: Mapping[str, ReplicaStatus]) -> dict[str, int]:
+    """Return `LocalReplicas.finished_jobs`. Output in a host folder stays behind in a move."""
+    jobs = {slot: each for slot, each in spec.workloads.items() if each.run and each.run.is_once}
+    if data_moves.host_folders(jobs.values()):
+        return {}
+    return {slot: e.ended for slot, e in statuses.items() if slot in jobs and e.ended == e.version}
 
 
 def _is_updating(status: ReplicaStatus | None, revision: int) -> bool:

@@ -207,7 +207,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.schedule.forget_copies()
         self._has_run = True
         text = "a volume was deleted, so the standbys keep their copies as diverged"
-        history = replace(record.history, finished=0, divergence=UNKNOWN_DIVERGENCE)
+        marks = replace(record.history.marks, finished=())
+        history = replace(record.history, marks=marks, finished=0, divergence=UNKNOWN_DIVERGENCE)
         return RecordChange(replace(new, lineage=lineage, history=history), text)
 
     def _update_marks(
@@ -221,6 +222,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         local = inputs.local
         if local.writer and (local.writer <= marks.applied or not inputs.settings):
             marks = replace(marks, writer=local.writer)
+        finished = {**dict(marks.finished), **local.finished_jobs}
+        slots = (each for each in inputs.unit.slots if each in finished)
+        marks = replace(marks, finished=tuple((each, finished[each]) for each in slots))
         is_healthy = local.is_assigned and local.is_running and local.is_healthy
         self._health = self._health.observe(inputs.now, is_healthy=is_healthy)
         if self._health.has_passed(VERIFY_TIME, inputs.now):
@@ -388,6 +392,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         is_awaited |= local.is_assigned and record.history.marks.is_unverified
+        is_awaited |= any(  # the jobs' own records have yet to take over these marks
+            revision == local.revision and slot not in local.finished_jobs
+            for slot, revision in record.history.marks.finished
+        )
         if is_dormant or is_awaited or (local.is_assigned and (record.peer or record.failure)):
             self._needed_at = inputs.now
             return None

@@ -81,7 +81,9 @@ def choose_version(
     is_partial = any(name == source for name, source in sources.items())
     history = replace(
         new.history,
-        marks=replace(marks.with_new_series(lineage.epoch), is_unverified=False, writer=0),
+        marks=replace(
+            marks.with_new_series(lineage.epoch), is_unverified=False, writer=0, finished=()
+        ),
         is_chosen=True,
         is_staged=True,
         cause=replace(inputs.cause(divergence.REPLACED), is_partial=is_partial),
