@@ -15,6 +15,8 @@ DISK_LOW_MIN_BYTES = 160 * MIB
 """A typical image, plus `DISK_RESERVE`."""
 DISK_FULL_PROBLEM = "disk-full"
 """The kind of the device problem that names what fills a disk."""
+NO_RESERVE_PROBLEM = "disk-reserve-empty"
+"""The kind of the device problem that holds back planned reboots."""
 DISK_RESERVE = 64 * MIB
 """Bytes kept free for Podman's database and the container logs."""
 ASSUMED_IMAGE_SIZE_BYTES = 64 * MIB

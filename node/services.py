@@ -365,6 +365,7 @@ class ServiceRegistry:
             has_copies=lambda: self.replication.loaded is not None,
             failure_log=self._exchange.failure_log,
             pause_folder=daemon.settings.pause_folder,
+            podman_store=lambda: daemon.host_checks.disks.store,
         )
         return CallDispatcher(
             context=context,

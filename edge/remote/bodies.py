@@ -104,6 +104,21 @@ class CopyVolumeRequest(VolumeRequest, frozen=True):
     path: FilePath
 
 
+class RemoveFilesRequest(VolumeRequest, frozen=True):
+    """Delete files and folders from a volume; the response is `MatchedFiles`."""
+
+    pattern: Text
+    """A path below the volume's root, with a shell's wildcards."""
+    is_dry_run: bool = False
+
+
+class MatchedFiles(msgspec.Struct, frozen=True, kw_only=True):
+    """The files and folders that a pattern matched."""
+
+    first: tuple[str, ...]
+    count: Counter
+
+
 class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Extract a tar archive into a volume, keeping owners, modes and links."""
 

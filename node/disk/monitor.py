@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.async_events import wait_for_event
-from edge.disk_space import DISK_FULL_PROBLEM
+from edge.disk_space import DISK_FULL_PROBLEM, NO_RESERVE_PROBLEM
 from edge.errors import StoreError
 from edge.text_utils import join_truncated
 from node.containers import container_spec, processes
@@ -88,6 +88,10 @@ class DiskMonitor:
     @property
     def evicted(self) -> dict[str, int]:
         return self._state.evicted
+
+    @property
+    def store(self) -> str:
+        return self._state.store
 
     def set_store(self, store: Path) -> None:
         """Record Podman's storage folder, which gets a reserve if it is on another file system."""
@@ -218,6 +222,11 @@ class DiskMonitor:
                 break
         else:
             agent.problems.resolve(DISK_FULL_PROBLEM)
+        if any(each.is_exhausted and not each.parts_left for each in self._disks):
+            summary = "its full disk has no reserve, so containers may not start after a reboot"
+            agent.problems.report(NO_RESERVE_PROBLEM, summary, "free some space before a reboot")
+        else:
+            agent.problems.resolve(NO_RESERVE_PROBLEM)
         if errors := [each.reserve_error for each in self._disks if each.reserve_error]:
             summary = f"cannot reserve space for repairing a full disk in {errors[0]}"
             advice = "create tutti-reserve there, and add it to ReadWritePaths= of edge-node"

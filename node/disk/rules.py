@@ -165,6 +165,9 @@ def _advice(node: str, consumer: Consumer | None) -> str:
     commands = [f"`edgectl stop {name}`" for name in deployments]
     if consumer.kind == "host path":
         return f"{', '.join(commands)}, then deploy a job that deletes files in {consumer.name}"
+    partial = ""
     if consumer.kind == "volume":
-        commands.append(f"`edgectl volumes remove {consumer.name}@{node}`")
-    return f"if you can lose the data in {consumer.title}: {', then '.join(commands)}"
+        remove = f"edgectl volumes remove {consumer.name}@{node}"
+        commands.append(f"`{remove}`")
+        partial = f"delete some files with `{remove} --files PATTERN`, or "
+    return f"{partial}if you can lose the data in {consumer.title}: {', then '.join(commands)}"

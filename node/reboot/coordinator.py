@@ -9,6 +9,7 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.errors import StoreError
 from edge.model import Busy
 from node.containers.probes import Prober
@@ -55,7 +56,9 @@ class Coordinator(Struct, kw_only=True):
         """Return why the device must not go down now, or "". Poll this only while it wants to."""
         if self.is_forced:
             return ""
-        own = (self._job_blocker() or await self._busy_blocker()) if reboots else ""
+        own = ""
+        if reboots:
+            own = self._disk_blocker() or self._job_blocker() or await self._busy_blocker()
         self._step()
         return own or self._site_blocker() or rules.respread_blocker(self.site.inputs)
 
@@ -176,6 +179,12 @@ class Coordinator(Struct, kw_only=True):
             if is_moving and (slot in healthy or (replica.workload.run and slot in owned)):
                 return f"{slot} has not become healthy on another device"
         return ""
+
+    def _disk_blocker(self) -> str:
+        problems = self.failover.agent.problems.current()
+        return next(
+            (f"{e.summary}; {e.advice}" for e in problems if e.kind == NO_RESERVE_PROBLEM), ""
+        )
 
     def _address_blocker(self) -> str:
         return "it has the floating address" if self.failover.can_hand_over_address() else ""

@@ -11,7 +11,9 @@ from edge.remote import bodies
 from edge.remote.bodies import (
     ListedPoint,
     ListedVolume,
+    MatchedFiles,
     PromoteVolumeRequest,
+    RemoveFilesRequest,
     RequestT,
     VolumeRequest,
     VolumeVersion,
@@ -47,6 +49,9 @@ class Copies(Protocol):
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""
 
+    async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
+        """Delete files from a volume's folder, without Podman."""
+
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; return a line for the user."""
 
@@ -81,6 +86,8 @@ class HandlerContext:
     """Has the status and the events sent now, also those that would wait for a summary."""
     pause_folder: Path | None = None
     """The folder that is locked while containers are paused for a snapshot."""
+    podman_store: Callable[[], str] = str
+    """Returns Podman's storage folder as last known, or ""."""
     helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
 

@@ -12,6 +12,7 @@ from edge.remote.bodies import (
     BackUpVolumeRequest,
     CopyVolumeRequest,
     PromoteVolumeRequest,
+    RemoveFilesRequest,
     RestoreVolumeRequest,
     VolumeRequest,
 )
@@ -29,7 +30,7 @@ from node.remote import (
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
-from node.remote.volumes import volume_admin, volume_copy, volume_listing
+from node.remote.volumes import full_disk, volume_admin, volume_copy, volume_listing
 
 Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
@@ -93,6 +94,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=_changing_volumes(volume_admin.remove_volume),
             targets_container=False,
             volume=VolumeRequest,
+        ),
+        "volume-remove-files": HandlerSpec(
+            serve=full_disk.remove_files, targets_container=False, volume=RemoveFilesRequest
         ),
         "volume-restore": HandlerSpec(
             serve=_changing_volumes(volume_copy.restore_volume),

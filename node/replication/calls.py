@@ -12,12 +12,14 @@ from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import (
     ListedPoint,
     ListedVolume,
+    MatchedFiles,
     PromoteVolumeRequest,
+    RemoveFilesRequest,
     VolumeRequest,
     VolumeVersion,
 )
 from node.replication import podman_volumes, startup, versions
-from node.replication.engine.jobs import DATA_FOLDER
+from node.replication.engine.jobs import BACKUPS_FOLDER, DATA_FOLDER, STORE_FOLDER, RemoveFilesJob
 from node.replication.machine import UnitMachine
 from node.replication.orders import InspectOrder
 from node.replication.records import UnitRecord
@@ -82,6 +84,13 @@ class CopyCommands:
         if machine.order or machine.copy:
             raise ConfigError(f"cannot remove {volume.title} yet; see `edgectl volumes`")
         return True
+
+    async def remove_files(self, folder: Path, request: RemoveFilesRequest) -> MatchedFiles:
+        job = RemoveFilesJob(
+            folder=str(folder), pattern=request.pattern, is_dry_run=request.is_dry_run
+        )
+        result = await self._service.require(BACKUPS_FOLDER, job, folder.parents[1] / STORE_FOLDER)
+        return MatchedFiles(first=result.matches, count=result.match_count)
 
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make a version on this device the original; return a line for the user."""

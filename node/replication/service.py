@@ -402,9 +402,10 @@ class ReplicationService(OptionalService):
         is_set = wall >= max(stored, self._agent.ledger.floor) and clock.is_clock_synchronised(now)
         return now - (wall - stored) if is_set and stored else None
 
-    async def require(self, name: str, job: Job) -> JobResult:
+    async def require(self, name: str, job: Job, store: Path | None = None) -> JobResult:
         """Run a job for one of the store's folders; raise `RuntimeFailure` if it fails."""
-        request = JobRequest(store=str(await self.volumes.store_folder()), name=name, job=job)
+        store = store or await self.volumes.store_folder()
+        request = JobRequest(store=str(store), name=name, job=job)
         if (result := await self._process.run(request)).problem:
             raise RuntimeFailure(result.problem)
         return result

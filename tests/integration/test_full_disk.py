@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import tarfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -117,7 +118,7 @@ def wait_for_eviction(lab: Lab, cause: str) -> None:
 
 
 def follow_advice(lab: Lab) -> None:
-    commands = re.findall(r"`edgectl ((?:stop|volumes remove) .*?)`", doctor(lab))
+    commands = re.findall(r"`edgectl ((?:stop|volumes remove) \S+)`", doctor(lab))
     for command in dict.fromkeys(commands):
         lab.edgectl(*command.split(), "--yes")
     wait_for_recovery(lab)
@@ -180,6 +181,7 @@ def test_writer_resumes_when_other_data_is_removed(tmp_path: Path) -> None:
         run("fallocate", "-l", "150M", volume(lab, "web_archive") / "idle")
         start_writing(lab)
         wait_for_eviction(lab, "volume rec/v")
+        lab.edgectl("volumes", "backup", "rec/v", "v.tar")
         (volume(lab, "rec_v") / "go").unlink()
         lab.edgectl("exec", "web/web", "--", "rm", "/archive/idle")
         wait_for_recovery(lab)
@@ -208,3 +210,34 @@ def test_device_that_was_full_before_it_had_a_reserve_is_repaired(tmp_path: Path
         lab.edgectl("volumes", "remove", "rec/v@n1", "--yes")
         wait_for_recovery(lab)
         assert not lab.containers("n1", "rec")
+
+
+def test_device_that_boots_without_a_reserve_is_backed_up_and_repaired(tmp_path: Path) -> None:
+    with small_device(tmp_path, "state", "containers") as lab:
+        deploy_writer(lab, FILL_VOLUME)
+        run("fallocate", "-l", "150M", volume(lab, "web_archive") / "old.mp4")
+        (volume(lab, "web_archive") / "kept").write_text("data")
+        fill_without_daemon(lab)
+        lab.lab("kill", "n1")
+        power.unmount(lab.folder / "disk/containers")
+        shutil.rmtree(lab.machine("n1") / "state/tutti-reserve")
+        take_last_blocks(lab)
+        (volume(lab, "rec_v") / "go").rename(volume(lab, "rec_v") / "no")
+        lab.lab("boot", "n1")
+        wait(lambda: "volume web/archive" in doctor(lab), "the cause", within=TIMEOUT, every=2)
+
+        lab.edgectl("volumes", "backup", "rec/v@n1", "v.tar")
+        with tarfile.open(tmp_path / "v.tar") as backup:
+            assert (
+                backup.getmember("./video").size == (volume(lab, "rec_v") / "video").stat().st_size
+            )
+        assert "reboot" in doctor(lab)
+
+        remove = re.findall(r"`edgectl (volumes remove \S+ --files) ", doctor(lab))[0].split()
+        assert "old.mp4" in lab.edgectl(*remove, "*.mp4", code=None).stderr
+        for mistake in ("", "../*", "*.avi"):
+            assert lab.edgectl(*remove, mistake, "--yes", code=None).returncode
+        lab.edgectl(*remove, "*.mp4", "--yes")
+        wait(lambda: lab.fetch("n1"), "the web server", within=TIMEOUT)
+        wait_for_recovery(lab)
+        assert [each.name for each in volume(lab, "web_archive").iterdir()] == ["kept"]

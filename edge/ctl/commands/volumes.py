@@ -13,7 +13,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.volumes import table, versions
 from edge.remote.bodies import PromoteVolumeRequest
-from edge.text_utils import join_truncated
+from edge.text_utils import join_truncated, pluralise
 
 FROM_OPTION = click.option(
     "--from", "version", metavar="ID", help="The version to use, as `edgectl volumes` lists it."
@@ -45,14 +45,24 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
+@click.option(
+    "--files",
+    "pattern",
+    metavar="PATTERN",
+    help="Delete only the matching files and folders, such as 'clips/2026-*', even if the volume "
+    "is in use or the disk is full.",
+)
 @yes_option
 @global_options
-def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
+def remove(opts: GlobalOptions, name: str, pattern: str | None, *, yes: bool) -> None:
     """Delete an unused volume and its data from one device.
 
     This also deletes a diverged volume, or a copy if the device has no volume of that name.
     A copy is deleted with its other volumes and its restore points.
     """
+    if pattern is not None:
+        _remove_files(opts, name, pattern, yes=yes)
+        return
     wanted, node = volumes.parse_reference(name)
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=not yes)
@@ -77,6 +87,31 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         with call_client.open_call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
     terminal.print_message(f"removed {title}")
+
+
+def _remove_files(opts: GlobalOptions, name: str, pattern: str, *, yes: bool) -> None:
+    relative = pattern.removeprefix("./").removeprefix("/")
+    if {"", ".", ".."}.intersection(relative.split("/")):
+        advice = "write a path inside the volume without a final slash, such as 'clips/*.mp4'"
+        raise CommandExit(ExitCode.USAGE, f"cannot use --files {pattern!r}: {advice}")
+    volume, node = volumes.parse_reference(name)
+    with open_fleet(opts.context) as fleet:
+        node = node or volumes.locate_volume(fleet, name)[1]  # a listing needs Podman
+        place = f"{volume.title} on {node}"
+        if not yes:
+            matches = volumes.remove_files(fleet, node, volume, relative, is_dry_run=True)
+            for path in matches.first:
+                terminal.print_message(f"  {path!r}")
+            if unlisted := matches.count - len(matches.first):
+                terminal.print_message(f"  and {unlisted} more")
+            what = f"{pluralise(matches.count, 'path')} from {place}"
+            terminal.require_confirmation(
+                f"Permanently delete {what}?",
+                f"cannot remove {what}: confirm with --yes",
+                is_yes=False,
+            )
+        matches = volumes.remove_files(fleet, node, volume, relative, is_dry_run=False)
+    terminal.print_message(f"removed {pluralise(matches.count, 'path')} from {place}")
 
 
 @manage_volumes.command()

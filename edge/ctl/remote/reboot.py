@@ -5,7 +5,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import decoding
+from edge import decoding, disk_space
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
@@ -26,7 +26,10 @@ CONNECTION_ERRORS = frozenset({ExitCode.UNREACHABLE, ExitCode.TIMED_OUT})
 
 
 def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) -> Iterator[str]:
-    """Yield a line for each replica that cannot move, and a warning about old neighbours."""
+    """Yield a line for each replica that cannot move, and warnings about the reboot's risks."""
+    if node.facts and disk_space.disk_full_warning(node.facts.disk, node.facts.disk_total):
+        risk = f"the disk of {node.name} is full, so its containers may not start again"
+        yield f"warning: {risk}; `edgectl doctor` shows how to free space"
     deployments = fleet.snapshot.deployments().values()
     workloads = {(d.name, each.name): each for d in deployments for each in d.workloads}
     image_volumes = {each.slot for each in node.volumes or () if each.from_image}

@@ -6,12 +6,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from edge import names
+from edge import decoding, legacy_status, names
 from edge.api.nodes import NodeRow, ReplicaRow, VolumeStatusRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote import fanout
+from edge.ctl.remote import call_client, fanout
 from edge.ctl.rollout import current_revision
 from edge.ctl.volumes.rows import (
     STATE_REASONS,
@@ -24,9 +24,16 @@ from edge.ctl.volumes.rows import (
 from edge.documents import Deployment
 from edge.model.replication import VERSIONS_FEATURE
 from edge.placement.left_behind import LeftBehindVolume, unused_image_volumes
-from edge.remote.bodies import ListVolumesRequest, VolumeListing, VolumeRequest
+from edge.remote.bodies import (
+    ListVolumesRequest,
+    MatchedFiles,
+    RemoveFilesRequest,
+    VolumeListing,
+    VolumeRequest,
+)
 from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority
+from edge.units import MIB
 
 VOLUME_PATH_PREFIX = "volume/"
 """The prefix that marks a path in `edgectl cp` as a volume rather than a workload."""
@@ -68,6 +75,28 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     replicas = fleet.hub.replicas()
     effective, _ = current_revision.fetch_all_running(fleet, replicas)
     return mark_left_behind(listing, rows, replicas, ledger, effective)
+
+
+def remove_files(
+    fleet: Fleet, node: str, volume: VolumeRequest, pattern: str, *, is_dry_run: bool
+) -> MatchedFiles:
+    """Delete the matching files of a volume; raise if there are none."""
+    request = RemoveFilesRequest(
+        deployment=volume.deployment, volume=volume.volume, pattern=pattern, is_dry_run=is_dry_run
+    )
+    try:
+        with call_client.open_call(fleet, node, "volume-remove-files", request) as stream:
+            response = stream.read_all(MIB, None)
+    except CommandExit as error:
+        if not legacy_status.is_unknown_call_error(str(error)):
+            raise
+        advice = "use `edgectl exec`, or deploy a revision that deletes them"
+        problem = f"cannot remove files: edge-node on {node} is older than 0.5.0"
+        raise CommandExit(error.code, f"{problem}; {advice}") from error
+    matches = decoding.decode(response, MatchedFiles, f"cannot read the reply of {node}")
+    if not matches.count:
+        raise not_found(f"cannot find {pattern!r} in {volume.title} on {node}")
+    return matches
 
 
 def mark_held(listing: FleetVolumes, nodes: Iterable[NodeRow]) -> FleetVolumes:

@@ -14,6 +14,7 @@ from pathlib import Path, PurePosixPath
 
 import msgspec
 
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.placement import data_moves
 from edge.remote.bodies import (
@@ -30,7 +31,7 @@ from node.remote import copy_handler, folder_tar
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
-from node.remote.volumes import helper_containers, volume_admin
+from node.remote.volumes import full_disk, helper_containers, volume_admin
 from node.remote.volumes.helper_containers import STAGING_FOLDER
 
 FIRST_UPLOAD_NUMBER = 1000
@@ -90,6 +91,10 @@ async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
     if request.source is not None:
         async with context.copies().export(request, request.source) as exported:
             await copy_handler.send_archive(folder_tar.stream_folder(exported), stream)
+        return
+    is_full = any(each.kind == DISK_FULL_PROBLEM for each in context.agent.problems.current())
+    if is_full and full_disk.is_idle(context, request):
+        await full_disk.back_up_idle_volume(context, request, stream)
         return
     path = await helper_containers.volume_path(context, request)
     if path is None or not (users := await volume_admin.volume_users(context, request)):

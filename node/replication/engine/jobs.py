@@ -151,6 +151,14 @@ class DeleteJob(Struct, frozen=True, tag=True):
     """Whether to delete the restore points of its volumes too."""
 
 
+class RemoveFilesJob(Struct, frozen=True, kw_only=True, tag=True):
+    """Delete what matches a pattern in a volume's folder."""
+
+    folder: str
+    pattern: str
+    is_dry_run: bool
+
+
 SpareJob = PrepareJob | DropSparesJob | CloneSizeJob
 MaintenanceJob = InspectJob | RenameJob | MarkJob | DeleteJob | RegroupJob
 Job = (
@@ -162,6 +170,7 @@ Job = (
     | PointsJob
     | SpareJob
     | ExportJob
+    | RemoveFilesJob
     | MaintenanceJob
 )
 
@@ -229,3 +238,6 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     """For `PointsJob`; the oldest comes first."""
     volumes: tuple[VolumeSpec, ...] = ()
     """For `ExportJob`: the volumes that were written."""
+    matches: tuple[str, ...] = ()
+    match_count: int = 0
+    """Both for `RemoveFilesJob`."""

@@ -34,7 +34,15 @@ from msgspec import Struct, field
 
 from edge import files
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
-from node.replication.engine import copy_store, freezer, jobs, markers, regrouping, transfer
+from node.replication.engine import (
+    copy_store,
+    file_removal,
+    freezer,
+    jobs,
+    markers,
+    regrouping,
+    transfer,
+)
 from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
@@ -100,7 +108,7 @@ class JobRunner:
             self._reply(msgspec.structs.replace(result, snapshot=self._state.copy.store.snapshot))
         _release_free_memory()
 
-    def _perform(self) -> JobResult:
+    def _perform(self) -> JobResult:  # noqa: PLR0911 - one for each kind of job
         job = self._job
         state = self._state
         if isinstance(job, jobs.SendJob):
@@ -118,6 +126,8 @@ class JobRunner:
         if isinstance(job, jobs.ReceiveJob):
             self._store.points.give_up_spares_if_low()
             return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
+        if isinstance(job, jobs.RemoveFilesJob):
+            return file_removal.remove_files(job)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
         if isinstance(job, jobs.SpareJob):

@@ -1,6 +1,7 @@
 """Saves a whole volume as a tar archive, and restores one, with owners, modes and links."""
 
 import posixpath
+import threading
 from pathlib import Path
 
 from edge import legacy_status
@@ -14,9 +15,22 @@ from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, Volume
 from edge.text_utils import join_truncated
 from edge.units import KIB
 
+NOTICE_DELAY = 5.0  # seconds
+SLOW = "this takes a while if the volume is large, or the device's disk is full"
+
 
 def back_up_volume(fleet: Fleet, name: str, target: Path | None, version: str | None) -> None:
     """Save a crash-consistent snapshot of a volume to a file, or to stdout if there is none."""
+    fleet.operator_key  # noqa: B018 - asks for its passphrase before the notice
+    notice = threading.Timer(NOTICE_DELAY, terminal.print_message, [f"backing up {name}: {SLOW}"])
+    notice.start()
+    try:
+        _back_up(fleet, name, target, version)
+    finally:
+        notice.cancel()
+
+
+def _back_up(fleet: Fleet, name: str, target: Path | None, version: str | None) -> None:
     volume, node = _locate_backup_source(fleet, name, version)
     target = target and _archive_path(volume, target)
     try:
