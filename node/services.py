@@ -230,12 +230,17 @@ class ServiceRegistry:
             test_system=self._test_system,
             statuses=daemon.reporter.replica_statuses,
             neighbours=lambda: len(mesh.view.alive_devices),
+            tunnels=self._tunnel_addresses,
+            replication=lambda: self.replication.loaded,
             is_hub_proxy=lambda: daemon.hub_proxy.is_listening,
             on_status_change=daemon.report_due.set,
             clock=daemon.clock,
         )
         assert self._updater.record is not None  # noqa: S101 - or it would not be needed
         return UpgradeService(context, self._updater.record, self._started_at)
+
+    def _tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+        return self._daemon.network.tunnel_addresses()
 
     async def _test_system(self, names: Collection[str] | None) -> dict[str, str]:
         from node.upgrade import system_tests

@@ -155,6 +155,9 @@ class NetworkManager:
             return []
         return await asyncio.to_thread(self._overlay.tunnel_status)
 
+    def tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+        return self._overlay.tunnel_addresses() if self._overlay else {}
+
     def container_info(self, container: str) -> ContainerNetwork:
         endpoint = self._endpoint(container)
         devices = self._overlay.device_subnets() if self._overlay else {}

@@ -190,6 +190,16 @@ class OverlayNetwork:
         source = peers.device_address(numbers[ledger.me])
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
+    def tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+        """Return the addresses at both ends of each online neighbour's tunnel, if it is needed."""
+        source, _ = self.probe_addresses()
+        numbers = peers.device_subnet_numbers(self._agent.ledger.plan)
+        return {
+            each.name: (source, peers.device_address(numbers[each.device]))
+            for each in self._mesh.view.peers.values()
+            if source and each.state == "alive" and each.device in numbers
+        }
+
     def lan_dns_records(self, floating: str) -> peers.LanDnsRecords | None:
         """Return the DNS records for the LAN, or None if site DNS is off."""
         return peers.lan_dns_records(self._agent.ledger, self._mesh.view, _own_addresses, floating)

@@ -28,6 +28,7 @@ from node.replication import (
     record_files,
     reporting,
     site_units,
+    sync_health,
     tails,
     units,
 )
@@ -52,6 +53,7 @@ from node.replication.records import UnitRecord
 from node.replication.regrouping import Regroup
 from node.replication.site_units import SiteUnits
 from node.replication.standby import StandbyRules
+from node.replication.sync_health import SyncHealth
 from node.replication.tails import TailLog
 from node.replication.units import UnitSpec
 from node.replication.waiting import DAMAGED, OriginalTracker
@@ -92,6 +94,7 @@ class DataCoordinator(Struct, kw_only=True):
     _saved_handovers: HandoverLog = HandoverLog()
     _handover_at: float = 0.0
     """When a unit was last moving, or else when the daemon started."""
+    _syncs: SyncHealth = field(default_factory=SyncHealth)
     _site: SiteObservation | None = None
     _units: SiteUnits = field(default_factory=SiteUnits)
     _regrouping: frozenset[str] = frozenset()
@@ -171,6 +174,7 @@ class DataCoordinator(Struct, kw_only=True):
         if copy and copy.is_damaged and copy != machine.copy:
             self._emit_event(unit, f"the copy {DAMAGED}")
         machine.finish(inputs, result)
+        self._syncs.finish(unit.id, result, inputs.now)
         for note in result.notes:
             self._emit_event(unit, note)
         self.loop.wakeup.set()
@@ -287,6 +291,14 @@ class DataCoordinator(Struct, kw_only=True):
             for name, inputs in sorted(self.inputs.items())
         )
         return tuple(filter(None, statuses))
+
+    def check_syncs(self, *, may_have_old_primary: bool) -> dict[str, bool]:
+        """Return whether each unit that should sync does so, by the name of its first volume."""
+        return {
+            inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock())
+            for inputs in self.inputs.values()
+            if sync_health.expects_sync(inputs, may_have_old_primary=may_have_old_primary)
+        }
 
     def lacks_data(self, deployment: str) -> bool:
         """Return whether a replicated unit's original is lost, and this device has no copy."""
@@ -475,6 +487,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _start(self, machine: UnitMachine, unit: Unit, order: Order) -> None:
         machine.order = order
+        self._syncs.begin(unit.id, order, self.loop.clock())
         self.driver.start(unit, order)
 
     def _save(self, unit: Unit, change: RecordChange) -> bool:

@@ -34,6 +34,7 @@ from node.replication.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
 from node.replication.restore_points import NO_POINT
 from node.replication.sides import SideTracker
 from node.replication.standbys import StandbySchedule
+from node.replication.sync_health import TRIAL_SYNC_INTERVAL
 from node.replication.updates import UpdateGate, is_update_waiting
 from node.replication.waiting import CHECKING
 
@@ -376,7 +377,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if settings is None:
             return self._forget_if_unneeded(inputs, record) or decision
         self._needed_at = inputs.now
-        due = self.schedule.due_times(inputs, _answering(inputs, record), settings.every)
+        every = settings.every
+        if inputs.reachable.intersection(standbys, inputs.absent_on_purpose):
+            every = min(every, TRIAL_SYNC_INTERVAL)
+        due = self.schedule.due_times(inputs, _answering(inputs, record), every)
         first = min(due, key=due.__getitem__, default="")
         if first and due[first] <= inputs.now and not (inputs.is_busy or is_on_trial):
             if not _lacks_points(inputs, record, first):

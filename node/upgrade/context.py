@@ -12,6 +12,7 @@ from node.uplink.hub_connection import HubConnection
 
 if TYPE_CHECKING:
     from node.reboot.coordinator import Coordinator
+    from node.replication.service import ReplicationService
     from node.upgrade.download import ReleaseDownloader
 
 
@@ -28,6 +29,9 @@ class UpgradeContext(Struct, frozen=True, kw_only=True):
     statuses: Callable[[], tuple[ReplicaStatus, ...]]
     neighbours: Callable[[], int]
     """Returns how many neighbours are alive."""
+    tunnels: Callable[[], dict[str, tuple[str, str]]]
+    """Returns `OverlayNetwork.tunnel_addresses`."""
+    replication: Callable[[], "ReplicationService | None"]
     is_hub_proxy: Callable[[], bool]
     on_status_change: Callable[[], None]
     clock: Callable[[], float]

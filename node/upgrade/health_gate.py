@@ -35,6 +35,7 @@ def find_regression(baseline: Health, health: Health | None, now: float) -> Regr
         _capability_regression(baseline, health)
         or _network_regression(baseline, health)
         or _replica_regression(baseline, health)
+        or _sync_regression(baseline, health)
     )
 
 
@@ -54,6 +55,8 @@ def _network_regression(baseline: Health, health: Health) -> Regression | None:
         text = "edge-node reaches the hub only through a neighbour"
     elif baseline.neighbours and not health.neighbours:
         text = "edge-node cannot reach any neighbour"
+    elif neighbour := _first_broken(baseline.tunnels, health.tunnels):
+        text = f"{neighbour} does not answer through its WireGuard tunnel"
     elif not health.can_download:
         text = "edge-node cannot download from the hub, so it could not take another upgrade"
     else:
@@ -63,9 +66,19 @@ def _network_regression(baseline: Health, health: Health) -> Regression | None:
 
 def _replica_regression(baseline: Health, health: Health) -> Regression | None:
     """Return a replica that was healthy and has neither moved nor changed its revision."""
-    names = (name for name, was_healthy in sorted(baseline.replicas.items()) if was_healthy)
-    broken = next((name for name in names if not health.replicas.get(name, True)), None)
+    broken = _first_broken(baseline.replicas, health.replicas)
     return Regression(f"{broken} is not healthy") if broken else None
+
+
+def _sync_regression(baseline: Health, health: Health) -> Regression | None:
+    """It is final, because a standby that has been replaced would pass a second attempt."""
+    broken = _first_broken(baseline.syncs, health.syncs)
+    return Regression(f"the copy of {broken} is not being synced") if broken else None
+
+
+def _first_broken(before: dict[str, bool], now: dict[str, bool]) -> str:
+    """Return a check that passed, still applies and fails now, or ""."""
+    return min((name for name in before if before[name] and not now.get(name, True)), default="")
 
 
 def after_rollback(record: Record, regression: Regression) -> Record:

@@ -10,7 +10,7 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from edge import __version__, files
+from edge import __version__, files, site_features
 from edge.async_events import wait_for_event
 from edge.documents.upgrades import Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError
@@ -19,6 +19,7 @@ from edge.trust import authority
 from edge.upgrades import deadlines, releases
 from edge.upgrades.states import UpgradeState
 from node.lazy_service import OptionalService
+from node.network import wireguard
 from node.upgrade import capabilities, decisions, events, local_blobs
 from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
@@ -34,6 +35,8 @@ UPDATER_TIMEOUT = 1800.0
 """Seconds for the updater to write a release to a slow SD card."""
 SETTLE_TIME = 30.0
 """Seconds after the daemon's start in which its health would be too low a baseline."""
+TUNNEL_SILENCE_MAX = 20.0
+"""Seconds for which a tunnel may not answer, so that a lossy LAN fails no trial."""
 STAGED_STATES = frozenset({UpgradeState.READY, UpgradeState.WAITING})
 
 
@@ -59,6 +62,8 @@ class UpgradeService(OptionalService):
         self.is_updater_busy = False
         """Whether the updater works on a request. It handles only one at a time."""
         self._can_download = False
+        self._answered_at: dict[str, float] = {}
+        """Neighbour → when it last answered through its tunnel."""
         self._failed_tests: dict[str, str] | None = None
         """The result of the system tests; None before they have run."""
         self._logged_faults = capabilities.logged_faults_before_trial(
@@ -191,7 +196,9 @@ class UpgradeService(OptionalService):
         context = self._context
         await self._check_download()  # or the trial would be bound to fail
         self._failed_tests = await context.test_system(None)
-        baseline = self._health()
+        await self._probe_tunnels()
+        is_mixed_site = not site_features.has_transitions(context.agent.ledger.plan)
+        baseline = self._health(may_have_old_primary=is_mixed_site)
         self._is_down = True
         seconds = deadlines.max_downtime(upgrade.rollout.progress_deadline, reboots=self._reboots)
         self._blocker = await context.downtime().begin(reboots=self._reboots, seconds=seconds)
@@ -251,7 +258,8 @@ class UpgradeService(OptionalService):
         context.hub.prefers_direct = record.is_checking_health and record.baseline.hub == "direct"
 
     def _write_health(self, tasks: asyncio.TaskGroup) -> None:
-        if self._task is None and (self._tests_to_repeat() or not self._can_download):
+        is_due = self._tests_to_repeat() or self._record.baseline.tunnels or not self._can_download
+        if self._task is None and is_due:
             self._task = tasks.create_task(self._run_checks())
         with suppress(StoreError):  # the updater takes a missing snapshot for a failure
             self._context.exchange.write_health(self._health())
@@ -267,6 +275,20 @@ class UpgradeService(OptionalService):
         if not self._can_download:
             with suppress(EdgeError, OSError):
                 await self._check_download()
+        await self._probe_tunnels()
+
+    async def _probe_tunnels(self) -> None:
+        async def probe(neighbour: str, source: str, target: str) -> None:
+            if await wireguard.probe(source, target):
+                self._answered_at[neighbour] = self._context.clock()
+
+        async with asyncio.TaskGroup() as tasks:
+            for neighbour, addresses in self._context.tunnels().items():
+                tasks.create_task(probe(neighbour, *addresses))
+
+    def _has_answered(self, neighbour: str) -> bool:
+        answered_at = self._answered_at.get(neighbour)
+        return answered_at is not None and self._context.clock() < answered_at + TUNNEL_SILENCE_MAX
 
     def _tests_to_repeat(self) -> set[str]:
         return self._lost_capabilities().keys() & (self._failed_tests or ())
@@ -293,7 +315,7 @@ class UpgradeService(OptionalService):
         await self._context.downloader().check(release or record.running)
         self._can_download = True
 
-    def _health(self) -> Health:
+    def _health(self, *, may_have_old_primary: bool = False) -> Health:
         context = self._context
         agent = self._context.agent
         route: Literal["proxy", "direct"] = "proxy" if context.hub.proxy_url else "direct"
@@ -306,6 +328,9 @@ class UpgradeService(OptionalService):
         replicas |= {(Slot(e.slot), e.version): False for e in places if e.slot not in known}
         # The updater of 0.3.0 knows only ``problem``, and any other would lack a baseline.
         lost = self._lost_capabilities() if self._record.baseline.faults is None else {}
+        syncs = {}
+        if replication := context.replication():
+            syncs = replication.coordinator.check_syncs(may_have_old_primary=may_have_old_primary)
         return Health(
             pid=os.getpid(),
             written_at=context.clock(),
@@ -315,6 +340,8 @@ class UpgradeService(OptionalService):
             replicas={f"{slot} revision {number}": ok for (slot, number), ok in replicas.items()},
             problem=agent.facts.trouble or "; ".join(lost.values()),
             faults=self._faults(),
+            tunnels={name: self._has_answered(name) for name in context.tunnels()},
+            syncs=syncs,
             can_download=self._can_download,
         )
 

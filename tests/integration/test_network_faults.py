@@ -25,6 +25,7 @@ serves = [80]
 image = "REGISTRY/web:1"
 require = { role = "caller" }
 """
+EVERYWHERE = APP.replace('"app"', '"all"').replace('require = { role = "api" }', 'every = "*"')
 
 
 class BreakableNode(ManualNode):
@@ -124,3 +125,29 @@ def test_a_release_without_nftables_is_rolled_back(caller: BreakableNode, monkey
     (reason,) = wait(lambda: caller.events("upgrade failed"), "the rollback", every=3)
     assert "127" in reason
     wait(caller.can_call, "the service", every=3)
+
+
+def test_a_release_with_one_dead_tunnel_is_rolled_back(caller: BreakableNode, monkeypatch):
+    lab = caller.lab
+    start = caller.start
+    starts = []
+
+    def start_without_the_tunnel_to_n3_on_trial() -> None:
+        starts.append(True)
+        rule = (
+            f"type filter hook input priority 0; ip saddr {lab.address('n3')} udp dport 8446 drop"
+        )
+        block = f"nft 'table inet test {{ chain c {{ {rule}; }}; }}'"
+        lab.run("n1", block if len(starts) % 2 else "nft delete table inet test")
+        start()
+
+    for program in PROGRAMS:
+        caller.flag(program).unlink(missing_ok=True)
+    caller.end()
+    caller.start()
+    lab.lab("add")
+    lab.edgectl("deploy", lab.manifest("all", EVERYWHERE), "--yes")
+    monkeypatch.setattr(caller, "start", start_without_the_tunnel_to_n3_on_trial)
+    assert upgrades.start_upgrade(lab, "one-tunnel") != 0
+    assert not caller.events("upgraded")
+    wait(lambda: "n3" in "".join(caller.events("upgrade failed")), "the rollback", every=3)

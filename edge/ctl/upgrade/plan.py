@@ -20,6 +20,7 @@ from edge.upgrades.releases import version_key
 
 ARCHITECTURES = ("amd64", "arm64")
 LEASE_EXTENSION_SCHEMA = 12
+SYNC_GATE_VERSION = "0.5.0.dev0"
 LIMITED_ROLLBACK_CAUSES = {
     "detected": "the firmware cannot count boot attempts",
     "possible": "if the firmware is U-Boot before 2025.07, it cannot count boot attempts",
@@ -244,6 +245,7 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         if any(version_key(old) > version_key(each.version) for old in each.from_versions):
             lines.append(f"warning: {each.version} is a downgrade for devices of {each.system}")
         lines += [f"warning: devices of {each.system} will lose {lost}" for lost in each.loses]
+    lines += _warn_of_weaker_gate(plan.releases)
     if plan.first_wave:
         lines.append(f"  first wave: {join_truncated(plan.first_wave)}")
     for impact in plan.impacts:
@@ -268,6 +270,15 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         *format_limited_rollback(plan.limited_rollback),
         *format_left_out(plan.left_out),
     ]
+
+
+def _warn_of_weaker_gate(changes: Sequence[ReleasePlan]) -> Iterator[str]:
+    versions = {version for each in changes for version in each.from_versions}
+    old = sorted(e for e in versions if version_key(e) < version_key(SYNC_GATE_VERSION))
+    if old and sum(len(each.devices) for each in changes) > 1:
+        risk = "does not roll back for a failing volume sync or a single dead tunnel"
+        advice = "if you use them, run `edgectl doctor` and `edgectl net ping` after the first wave"
+        yield f"warning: an upgrade from {join_truncated(old)} {risk}; {advice}"
 
 
 def format_limited_rollback(devices: Mapping[str, str]) -> Iterator[str]:

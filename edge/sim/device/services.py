@@ -139,6 +139,9 @@ class SimServices(ServiceRegistry):
     def _create_release_downloader(self) -> SimDownloader:  # type: ignore[override]
         return self._context.downloader
 
+    def _tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+        return {}
+
     async def _test_system(self, _names: Collection[str] | None) -> dict[str, str]:
         return {}
 

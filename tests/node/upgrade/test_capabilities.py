@@ -7,13 +7,16 @@ from msgspec.structs import replace
 
 from edge.sim.device.services import SimServices
 from node.device.event import Event
+from node.network import wireguard
 from node.upgrade import capabilities, health_gate
 from node.upgrade.health_gate import Regression
 from tests.node.upgrade.fixtures import (
+    RELEASE,
     ScriptedUpgrade,
     upgrade_fixture,  # noqa: F401
 )
 from tests.node.upgrade.test_service import start_trial
+from tests.support import builders
 
 NO_NFT = "DNS for containers is unavailable: nft -f failed: ; run `edge-node install` again"
 
@@ -86,3 +89,30 @@ def test_without_a_baseline_only_an_image_answers_for_its_programs(system: str, 
 def test_a_package_is_not_rolled_back_for_a_program_that_the_system_lacks(kind: str):
     assert capabilities.lost_without_baseline({kind: ""}, {}, "package")
     assert not capabilities.lost_without_baseline({kind: "", f"{kind}-test": ""}, {}, "package")
+
+
+def test_one_dead_tunnel_fails_the_gate_if_it_worked_before(device: ScriptedUpgrade, monkeypatch):
+    online = {name: ("n1", name) for name in ("n2", "n3", "n4")}
+    answering = {"n2", "n3"}
+    monkeypatch.setattr(SimServices, "_tunnel_addresses", lambda _: online)
+    monkeypatch.setattr(wireguard, "probe", AsyncMock(side_effect=lambda _, to: to in answering))
+    start_trial(device)
+    device.restart()
+    assert verdict(device) is None
+    answering.remove("n3")
+    device.wait(10)
+    assert "n3" in verdict(device).text
+    del online["n3"]
+    assert verdict(device) is None
+
+
+def test_a_full_disk_without_a_reserve_holds_back_the_reboot(device: ScriptedUpgrade):
+    device.change_record(system="shop")
+    device.agent.problems.report("disk-reserve-empty", "no reserve", "")
+    upgrade = builders.upgrade(releases=(replace(RELEASE, system="shop"),))
+    device.receive(upgrade, device.permit(attempt=1))
+    device.wait(30)
+    assert device.actions == ["stage"]
+    device.agent.problems.resolve("disk-reserve-empty")
+    device.wait(30)
+    assert device.actions == ["stage", "activate"]

@@ -1,0 +1,45 @@
+"""A release is committed only if the device's volumes still sync."""
+
+import pytest
+
+from edge.rollout.shapes import Wave
+from edge.sim import fleet
+from edge.sim.device.replication import SimDriver
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import simulation_with_files
+from node.replication.orders import OrderResult, SendOrder
+from tests.sim.data_helpers import database
+from tests.sim.upgrade_scenarios import SYSTEMS, release
+from tests.support import builders
+
+pytestmark = pytest.mark.long
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+@pytest.mark.parametrize("name", ["n1", "n2"], ids=["primary", "standby"])
+@pytest.mark.parametrize("fails", ["in the new release", "never", "always"])
+def test_only_a_release_that_breaks_syncs_is_rolled_back(monkeypatch, system, name, fails):
+    new = release(system)
+    workloads = database(every=500.0).workloads  # far longer than the trial
+    scenario = Scenario(seed=1, sites={"a": 2}, deployments={"db": workloads}, duration=0)
+    waves = (Wave(nodes=(name,)), Wave(share=10_000))
+    rollout = builders.rollout(waves=waves, healthy_for=10.0, progress_deadline=60.0)
+    upgrade = builders.upgrade(fleet=fleet.FLEET_NAME, rollout=rollout, releases=(new,))
+    start = SimDriver.start
+
+    def start_or_fail(driver, unit, order):
+        is_new = node.updater.installer.running == new
+        is_broken = fails == "always" or (is_new and fails != "never")
+        if is_broken and isinstance(order, SendOrder):
+            driver.finish(unit, OrderResult(problem="invalid message", is_remote=True))
+        else:
+            start(driver, unit, order)
+
+    monkeypatch.setattr(SimDriver, "start", start_or_fail)
+    with simulation_with_files(scenario) as simulation:
+        node = simulation.nodes[name]
+        node.install_updater(system)
+        assert not simulation.run(40).hub.submit(fleet.sign_as_operator(upgrade))
+        simulation.run(170)
+        expected = "failed" if fails == "in the new release" else "committed"
+        assert node.exchange.read_record().phase == expected
