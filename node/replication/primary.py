@@ -396,7 +396,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         is_awaited |= local.is_assigned and record.history.marks.is_unverified
-        is_awaited |= any(  # the jobs' own records have yet to take over these marks
+        # After a move, the jobs' own records have yet to take over these marks.
+        is_awaited |= local.is_assigned and any(
             revision == local.revision and slot not in local.finished_jobs
             for slot, revision in record.history.marks.finished
         )
