@@ -80,7 +80,10 @@ class MetricsHistory:
             return 0
         device = self._devices.setdefault(node, _Device())
         current = device.latest.current()
-        has_room = len(device.latest.active_keys()) < METRICS_PER_DEVICE_MAX
+        has_room = (
+            len(current) < METRICS_PER_DEVICE_MAX
+            or len(device.latest.active_keys()) < METRICS_PER_DEVICE_MAX
+        )
         accepted = {key: span for key, span in values.items() if has_room or key in current}
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
