@@ -134,7 +134,7 @@ class _Daemon:
         self.failover.open()
         self.services.wake("startup")
         network_monitor = self._connect_network()
-        loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
+        loop.add_signal_handler(signal.SIGUSR1, self._prepare_shutdown)
         loop.add_signal_handler(signal.SIGUSR2, self.services.handle_local_request)
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         gc.freeze()  # later collections skip the modules
@@ -223,6 +223,11 @@ class _Daemon:
                 self.wakeup.request_container_refresh()
             if needs_resend or self.hub.needs_reconnect:
                 await self.hub.reconnect()
+
+    def _prepare_shutdown(self) -> None:
+        """Handle `edge-node leave`, after which systemd stops the containers."""
+        self.reconciler.core.runs.expect_stop(self.agent.observed.containers)
+        self.failover.leave()
 
     def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run

@@ -11,7 +11,7 @@ Calls block in podman-py, so each runs in its own thread.
 
 import asyncio
 import os
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock, Thread
@@ -125,6 +125,8 @@ class PodmanRuntime:
         """The names of removed containers that are about to be created again, with their logs."""
         self._secrets = SecretSetup(self._api, host)
         self._decrypt = decrypt
+        self.on_stop: Callable[[str], None] = lambda _container: None
+        """Called before a container gets its stop signal."""
         self._seed_lock = Lock()
         self._probe_commands = ProbeCommands(self._api)
         self._woken_at = float("-inf")
@@ -259,6 +261,8 @@ class PodmanRuntime:
 
     async def stop(self, container: str, *, is_immediate: bool) -> None:
         """Stop a container with its stop signal and timeout, or immediately with SIGKILL."""
+        if not is_immediate:
+            self.on_stop(container)
         query = {"timeout": "0"} if is_immediate else {}
         path = f"/containers/{container}/stop"
         request = PodmanRequest("POST", path, query=query, within=MAX_STOP_TIMEOUT)

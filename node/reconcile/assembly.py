@@ -86,6 +86,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         on_excess=deps.wakeup.request_replan,
     )
     core = _build_core(deps, storage)
+    runtime.on_stop = core.record_stop
     return Reconciler(
         core=core,
         agent=agent,

@@ -177,6 +177,10 @@ class ReconcilerCore(Struct, kw_only=True):
         if start.is_job:  # a job's blue replica may be a service
             self.runs.mark_started(start.slot, start.version)
 
+    def record_stop(self, container_id: str) -> None:
+        """Save that a container gets its stop signal, so that a daemon's exit is no result."""
+        self.runs.expect_stop(each for each in self.snapshot.containers if each.id == container_id)
+
     def record_success(self, chain: ActionChain, now: float) -> None:
         self.history = outcome.record_actions_succeeded(self.history, chain, now)
 

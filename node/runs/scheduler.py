@@ -54,7 +54,9 @@ WRITE_RETRY_INTERVAL = 10.0
 DAMAGED_FILE_SUFFIX = ".damaged"
 INBOX_FOLDER = "messages"
 BOOT_ID_FILE_SUFFIX = ".boot"
-"""The suffix of the file that stores the kernel's boot ID for a workflow step's last attempt."""
+"""The suffix of the file with the kernel's boot ID for the last attempt of a step or daemon."""
+STOPPED_MARK = "stopped"
+"""Replaces that ID when a daemon is asked to stop."""
 INHERITED_FILE_SUFFIX = ".inherited"
 """The suffix of the file with `JobConfig.inherited`; voters return it only to a new owner."""
 NOT_SUBSCRIBED_YET = "connecting to the MQTT broker"
@@ -104,6 +106,8 @@ class JobScheduler(Struct, kw_only=True):
     """The jobs whose run history could not be written to disk."""
     _gone: dict[str, float] = field(default_factory=dict)
     """Replica ID → since when its process has been gone while Podman reports it running."""
+    _interrupted: set[Slot] = field(default_factory=set)
+    """The jobs with `STOPPED_MARK`, which a full disk may have refused."""
     _cancelled: AbstractSet[str] = frozenset()
     """The jobs that were unassigned, even briefly, during their current container actions."""
 
@@ -169,7 +173,8 @@ class JobScheduler(Struct, kw_only=True):
                 continue
             last = max(own, key=lambda each: each.started_at, default=None)
             # A step whose output is not yet synced to disk has not succeeded.
-            observed = replace(self.now(), container=None if job.has_pending_steps else last)
+            is_unfinished = job.has_pending_steps or self._was_interrupted(slot, job)
+            observed = replace(self.now(), container=None if is_unfinished else last)
             result = state_machine.unassign_job(self.history(slot), job, observed)
             try:
                 if result.record != self.history(slot):
@@ -188,10 +193,29 @@ class JobScheduler(Struct, kw_only=True):
         """
         self._raise_if_cancelled(slot)
         if slot in self._jobs:
-            if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
-                files.write(Path(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}"), self.boot.encode())
+            recorded = self._attempt_boot_id(slot)
+            is_needed = self._has_consumers(slot) or self._jobs[slot].may_run_until_stopped
+            if (is_needed or recorded) and recorded != self.boot:
+                self._save_boot_id(slot, self.boot)
+            self._interrupted.discard(slot)
             started = state_machine.record_attempt_started(self.history(slot), version, self.now())
             self._write(slot, started)
+
+    def expect_stop(self, containers: Iterable[Container]) -> None:
+        """Record that containers will get their stop signal, on which a daemon may exit with 0."""
+        jobs = self._stopping | self._jobs
+        for slot in (Slot(each.slot) for each in containers if each.attempt and each.is_running):
+            if slot in jobs and jobs[slot].may_run_until_stopped:
+                self._interrupted.add(slot)
+                with suppress(StoreError):
+                    self._save_boot_id(slot, STOPPED_MARK)
+
+    def _was_interrupted(self, slot: Slot, job: JobConfig) -> bool:
+        """Return whether a stop or a reboot may have ended a daemon, whatever its exit code."""
+        run = self.history(slot).unfinished_run
+        if run is None or run.state != "running" or not job.may_run_until_stopped:
+            return False
+        return slot in self._interrupted or self._attempt_boot_id(slot) not in {"", self.boot}
 
     def attempt_record_for_quorum(self, slot: Slot) -> str:
         """Return the text that the lease quorum stores before an at-most-once job starts."""
@@ -461,6 +485,9 @@ class JobScheduler(Struct, kw_only=True):
     def _attempt_boot_id(self, slot: Slot) -> str:
         return files.read_small_file_or_empty(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}")
 
+    def _save_boot_id(self, slot: Slot, boot: str) -> None:
+        files.write(Path(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}"), boot.encode())
+
     def _sweep(self, deployment: str) -> None:
         """Delete the outputs of all but each job's latest run and the `awaited_runs`."""
         slots = [slot for slot in self._jobs if deployment_of(slot) == deployment]
@@ -479,7 +506,8 @@ class JobScheduler(Struct, kw_only=True):
 
         container = max(attempted, key=rank, default=None)
         is_running = container is not None and container.is_running
-        if not is_running and self._has_lost_output(slot):
+        job = self._jobs[slot]
+        if not is_running and (self._has_lost_output(slot) or self._was_interrupted(slot, job)):
             container = None  # ignore its exit status
         now = replace(self.now(), output_bytes=self._output_size(slot, is_running=is_running))
         if container is None or not container.is_running_without_process:

@@ -109,10 +109,15 @@ class JobConfig(Struct, frozen=True, kw_only=True):
         return self.is_strict and self.note is None
 
     @property
-    def may_be_daemon(self) -> bool:
-        """Return whether the job runs once, has retries and no timeout, and is not strict."""
+    def may_run_until_stopped(self) -> bool:
+        """Return whether the job runs once, and has retries and no timeout."""
         is_endless = self.run.is_once and self.runs_once_per_revision and not self.run.has_timeout
-        return is_endless and self.run.retries > 0 and not self.is_strict
+        return is_endless and self.run.retries > 0
+
+    @property
+    def may_be_daemon(self) -> bool:
+        """Return whether interruptions use up none of the job's retries."""
+        return self.may_run_until_stopped and not self.is_strict
 
 
 class JobObservation(Struct, frozen=True, kw_only=True):

@@ -49,6 +49,9 @@ class SimJobRunStore(JobScheduler, kw_only=True):
     def _has_consumers(self, slot: Slot) -> bool:  # noqa: ARG002 - as the real one
         return False
 
+    def _save_boot_id(self, slot: Slot, boot: str) -> None:
+        """Do nothing: boot IDs are not simulated."""
+
     def _sweep(self, deployment: str) -> None:
         """Do nothing: there is no job output to remove."""
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.errors import ConfigError
-from edge.model import ReplicaStatus, Run
+from edge.model import NO_TIMEOUT, ReplicaStatus, Run
 from edge.names import Slot
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Hold, Replica
@@ -266,3 +266,31 @@ def test_step_is_done_only_in_the_revision_that_it_ran_for(device):
     finish(device, "migrate", 1)
     device.work(*second)
     assert [each.state for each in device.work(*first).statuses] == ["done", "done"]
+
+
+@pytest.mark.parametrize("cause", ["reboot", "stop", "stop and restart", "unassigned"])
+def test_a_daemon_that_exits_with_0_when_it_is_stopped_starts_again(device, cause):
+    daemon = job(Run(timeout=NO_TIMEOUT, retries=1))
+    device.runs.wall = lambda: 0.0  # a clock that cannot reveal the reboot
+    device.work(daemon)
+    if cause == "reboot":
+        device.runs.boot = "another boot"
+    else:
+        device.runs.expect_stop(device.model.sighting.containers)
+    if cause == "stop and restart":
+        device.runs = replace(device.runs, _interrupted=set(), _records={})
+    device.end(0)
+    if cause == "unassigned":
+        device.work()
+    device.work(daemon)
+    device.now += 60
+    assert device.work(daemon).statuses[0].state == "running"
+    device.end(0)
+    assert device.work(daemon).statuses[0].state == "done"
+
+
+def test_a_job_with_a_timeout_can_still_succeed_while_it_is_stopped(device):
+    device.work(job(Run(retries=1)))
+    device.runs.expect_stop(device.model.sighting.containers)
+    device.end(0)
+    assert device.work(job(Run(retries=1))).statuses[0].state == "done"
