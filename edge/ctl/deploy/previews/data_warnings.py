@@ -66,7 +66,7 @@ def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[
         if data and not volumes.services_sharing_volume(workloads, workload):
             yield (
                 f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
-                " its device fails or is drained, it starts on another one WITHOUT"
+                " its device fails, it starts on another one WITHOUT"
                 ' that data. Set failover = "none" to keep it with its data, `replicate` to'
                 ' copy named volumes to a standby, or failover = "available" to accept this'
             )

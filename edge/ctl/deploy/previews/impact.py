@@ -180,13 +180,24 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn if a changed workload no longer mounts a `VOLUME` path of its previous image."""
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
-        new = inputs.image_volumes.get(name, ())
+        new = {*inputs.image_volumes.get(name, ()), *_remounted_paths(plan, inputs, name)}
         if paths := [each for each in inputs.old_image_volumes[name] if each not in new]:
             yield (
                 f"{name}: the data in {join_truncated(paths)} (a VOLUME of its previous image) is "
                 "no longer mounted. To keep using it, find its volume with `edgectl volumes` "
                 "and add that name to the workload's `volumes`"
             )
+
+
+def _remounted_paths(plan: DeployPlan, inputs: ImpactInput, name: str) -> set[str]:
+    """Return the paths at which each replica of a workload mounts its anonymous volume by name."""
+    sources = {each.target: each.source for each in inputs.new_workloads[name].volumes}
+    for change in (each for each in plan.changes if each.workload == name and each.node):
+        device = inputs.nodes.get(NodeName(change.before or change.node))
+        stored = device.volumes if device else None
+        own = {e.volume for e in stored or () if e.from_image and e.slot == change.slot}
+        sources = {path: source for path, source in sources.items() if source in own}
+    return set(sources)
 
 
 def _devices(inputs: ImpactInput, changes: Iterable[ReplicaChange]) -> list[NodeView]:
