@@ -57,3 +57,12 @@ def test_a_kept_image_keeps_its_own_commands_and_opens_no_port(edgectl, registry
     assert "serves" not in edgectl("show", "rel").stdout
     edgectl("deploy", "--yes", "--as-written")
     assert "/check3" in edgectl("describe", "deployment", "rel", "-o", "json").stdout
+
+
+def test_a_deploy_warns_of_the_refusal_and_own_commands_avoid_it(edgectl, registry, tmp_path):
+    assert "HEALTHCHECK or CMD" in edgectl("deploy", "--yes").stderr
+    own = tmp_path / "own.yaml"
+    own.write_text("services: {web: {command: /run, healthcheck: {test: [CMD, /check]}}}")
+    assert "HEALTHCHECK" not in edgectl("deploy", "-f", "compose.yaml", "-f", str(own)).stderr
+    registry.image("web", "4", **settings(4, 4))
+    edgectl("release", "rel/web", "4")

@@ -118,6 +118,7 @@ class ReleaseImages:
             advice = "an operator must deploy a manifest with the new image, with --as-written"
             if outdated := image_defaults.find_outdated_default(workload, old, config):
                 problem = f"cannot release {workload.name}: the new image has another {outdated}"
+                advice = f"{advice}; {image_defaults.OWN_COMMAND_ADVICE}"
                 raise ImageError(f"{problem}, and the deployment has the old one; {advice}")
             for changed in image_defaults.list_unapplied_changes(workload, old or config, config):
                 problem = f"{workload.name}: a release does not apply the image's new {changed}"

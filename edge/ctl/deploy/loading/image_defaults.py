@@ -14,6 +14,10 @@ NO_ENTRYPOINT = ("",)
 DEFAULT_SHELL = ("/bin/sh", "-c")
 MAX_PROBE_RETRIES = 1000
 NANOSECONDS_PER_SECOND = 1e9
+OWN_COMMAND_ADVICE = (
+    "to avoid this, write that command in the manifest or Compose file, as a script that each"
+    " image provides"
+)
 
 
 def needs_image_config(draft: Draft) -> bool:
@@ -32,6 +36,16 @@ def with_image_defaults(workload: Workload, draft: Draft, config: OciStartupConf
         workload = replace(workload, entrypoint=config.cmd or NO_ENTRYPOINT)
     msgspec.json.decode(msgspec.json.encode(workload), type=Workload)
     return workload
+
+
+def release_warning(workload: Workload, draft: Draft) -> str:
+    """Return a warning if a command that was copied from the image limits later releases."""
+    copied = ["HEALTHCHECK"] if workload.health and workload.health.from_image else []
+    copied += ["CMD"] if workload.entrypoint != draft.template.entrypoint else []
+    if not (copied and workload.deploy_keys):
+        return ""
+    problem = f"`edgectl release` will refuse an image with another {' or '.join(copied)}"
+    return f"warning: {workload.name}: {problem}; {OWN_COMMAND_ADVICE}"
 
 
 def find_outdated_default(

@@ -193,6 +193,8 @@ class ManifestImages:
             try:
                 config = self._resolver.startup_config_by_id(image.reference, image_id, logins)
                 result.append(image_defaults.with_image_defaults(workload, draft, config))
+                if warning := image_defaults.release_warning(result[-1], draft):
+                    self._fleet.ui.print_message(warning)
             except (WireError, ValidationError) as error:
                 problem = f"cannot use the HEALTHCHECK or CMD of image {draft.image}"
                 self._fleet.ui.print_message(f"warning: {problem}: {error}")
