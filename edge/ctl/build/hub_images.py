@@ -51,6 +51,19 @@ def keep_deployed(image: Image, deployed: Iterable[Image]) -> Image:
     return next((each for each in same if {*image.platforms} <= {*each.platforms}), image)
 
 
+def is_same_build(old: bytes, new: bytes) -> bool:
+    """Return whether two image configurations have the same layers, settings and build steps."""
+
+    def content(data: bytes) -> tuple[object, ...]:
+        image = msgspec.json.decode(data)
+        # These two are the IDs of the builder's temporary container and image.
+        settings = {**(image.get("config") or {}), "Hostname": "", "Image": ""}
+        steps = [each.get("created_by") for each in image.get("history") or ()]
+        return image_index.diff_ids(data), settings, steps
+
+    return content(old) == content(new)
+
+
 def stored_platforms(workloads: Iterable[Workload]) -> dict[str, tuple[Image, PlatformImage]]:
     """Return the images that the hub must store for these workloads, by image ID."""
     return {

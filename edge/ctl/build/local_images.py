@@ -69,6 +69,11 @@ class LocalImage:
         self._fallback = fallback
         self._sizes = {each.digest: each.size for each in index.layers}
 
+    def with_config(self, config: bytes) -> "LocalImage":
+        """Return the image with another configuration that lists the same layers."""
+        sizes = tuple(each.size for each in self.index.layers)
+        return LocalImage(ImageIndex(config, sizes), self._readers, self._fallback)
+
     def open_layer(self, digest: str) -> BinaryIO:
         """Return a layer's tar as a seekable file, after checking it against its diff ID."""
         with suppress(StoreError, KeyError):

@@ -2,7 +2,7 @@
 
 import os
 import platform
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
@@ -18,7 +18,9 @@ from edge.ctl.build.local_images import LocalImage
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import progress_bar
-from edge.errors import ConfigError, ImageError
+from edge.ctl.rollout import old_revisions
+from edge.documents import Deployment
+from edge.errors import ConfigError, ImageError, RequestError
 from edge.manifest import Draft, Manifest
 from edge.manifest.builds import LOCAL_PREFIX
 from edge.manifest.drafts import Build
@@ -72,7 +74,7 @@ class ImageBuilder(LocalImages):
         draft = next((each for each in drafts if each.build), drafts[0])
         reference = manifest.reference(name)
         if reference.digest:
-            for deployment in self._fleet.ledger.deployments.values():
+            for deployment in self._revisions(reference.name):
                 for image, _ in hub_images.stored_platforms(deployment.workloads).values():
                     digest = hub_images.make_image(reference, image.platforms).digest
                     if (image.reference, digest) == (reference.name, reference.digest):
@@ -94,6 +96,28 @@ class ImageBuilder(LocalImages):
         image = hub_images.make_image(reference, variants)
         kept = hub_images.keep_deployed(image, deployed)
         return kept if kept == image or self._is_stored(kept) else image
+
+    def _revisions(self, image_name: str) -> Iterator[Deployment]:
+        """Yield all newest revisions, then the kept ones of the deployments that used an image."""
+        hub = self._fleet.hub
+        yield from self._fleet.ledger.deployments.values()
+        rows = (each for each in hub.get_image_store().images if each.image == image_name)
+        users = {each.deployment for row in rows for each in row.used_by}
+        for name in sorted({*users, self._manifest.name} & self._fleet.ledger.deployments.keys()):
+            yield from old_revisions.fetch_history(self._fleet, name, hub.revisions(name))
+
+    def _keep_deployed_id(self, built: LocalImage, name: str) -> LocalImage:
+        """Return the deployed image if a build differs from it only in its timestamps."""
+        variant = hub_images.describe_platform(built.index)
+        before = self._fleet.ledger.deployments.get(self._manifest.name)
+        images = (each for each in origins.manifest_images(before) if each.reference == name)
+        for old in (each for image in images for each in image.platforms):
+            if old != variant and old.architecture == variant.architecture:
+                with suppress(RequestError), closing(self._fleet.hub.new_blob_client()) as hub:
+                    index = hub.fetch_index(old.image_id)
+                    if hub_images.is_same_build(index.config, built.index.config):
+                        return built.with_config(index.config)
+        return built
 
     def _is_stored(self, image: Image) -> bool:
         image_ids = {each.image_id for each in image.platforms}
@@ -150,7 +174,7 @@ class ImageBuilder(LocalImages):
                     image = builder.build(build, folder, draft.image, architecture, log)
             except (ImageError, OSError) as error:
                 raise ImageError(f"{problem}: {error}") from error
-            self._built[build, architecture] = image
+            self._built[build, architecture] = self._keep_deployed_id(image, draft.image)
         variant = self._add(self._built[build, architecture])
         if platforms.select_platform([variant], architecture) is None:
             advice = f"use a base image that exists for {architecture}, without `FROM --platform`"
@@ -172,7 +196,8 @@ class ImageBuilder(LocalImages):
     def _find(self, name: str, wanted: Sequence[str]) -> tuple[PlatformImage, ...]:
         problem = f"cannot use {name}: no registry answers on localhost, and"
         if manifest.reference(name).digest:
-            raise ImageError(f"{problem} no deployment has this digest; remove the digest")
+            advice = "build it again, or remove the digest to use this machine's image"
+            raise ImageError(f"{problem} no revision on the hub has this digest; {advice}")
         try:
             kind, images = engine.find_local_image(os.environ, name)
         except ImageError as error:
