@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import subprocess
 from types import SimpleNamespace
 
 import pytest
@@ -190,6 +191,58 @@ def test_the_builder_gets_none_of_tuttis_keys(box, tmp_path, monkeypatch):
     build = Build(context=".", inline=f"FROM {BASE_IMAGE}\nRUN --mount=type=bind,target=/in ls /in")
     with pytest.raises(ImageError, match="credentials"):
         builder.build(build, tmp_path, "localhost/a/b", "amd64", terminal.print_message)
+
+
+def check_git_token_is_hidden(program, folder, steps):
+    """Build a checkout with a token, and a second one inside it, as CI services leave them."""
+    settings = {
+        ".": ("http.extraheader", f"AUTHORIZATION: basic {TOKEN}"),
+        "lib": ("remote.origin.url", f"https://ci:{TOKEN}@git.example/lib"),
+    }
+    for name, setting in settings.items():
+        subprocess.run(["git", "init", "-q", folder / name], check=True)
+        subprocess.run(["git", "-C", folder / name, "config", *setting], check=True)
+    (folder / "Dockerfile").write_text(steps)
+    builder = engine.find_engine({"EDGE_BUILDER": program})
+    image, again = (
+        builder.build(Build(context="."), folder, "localhost/a/b", "amd64", terminal.print_message)
+        for _ in range(2)
+    )
+    has_token = any(TOKEN.encode() in image.open_layer(e.digest).read() for e in image.index.layers)
+    assert not has_token
+    assert read_file(image, "app/.git/HEAD") == (folder / ".git/HEAD").read_text()
+    assert image.index.image_id == again.index.image_id
+    assert TOKEN in (folder / ".git/config").read_text()
+
+
+@pytest.mark.parametrize(
+    ("step", "ignored"),
+    [("COPY . /app", ""), ("RUN --mount=type=bind,target=/in cp -r /in /app", "**/.git")],
+)
+def test_a_build_cannot_read_gits_token(box, tmp_path, step, ignored):
+    (tmp_path / ".dockerignore").write_text(ignored)
+    check_git_token_is_hidden(f"{box.folder}/box-podman", tmp_path, f"FROM {BASE_IMAGE}\n{step}")
+
+
+def test_docker_cannot_read_gits_token(docker, tmp_path, monkeypatch):
+    for variable, value in docker.items():
+        monkeypatch.setenv(variable, value)
+    check_git_token_is_hidden(dockerd.DOCKER, tmp_path, "FROM scratch\nCOPY . /app")
+
+
+def test_an_exported_manifest_still_works_after_the_next_build(edgectl, box, tmp_path):
+    (tmp_path / "tutti.toml").write_text('name = "kept"\n[workload.web]\nbuild = "."')
+    exports = []
+    for target in ("one", "two"):
+        (tmp_path / "Dockerfile").write_text(f"FROM scratch\nCOPY tutti.toml /{target}")
+        edgectl(tmp_path, "deploy", EDGE_BUILDER=f"{box.folder}/box-podman")
+        exports.append(edgectl(tmp_path, "show", "kept").stdout)
+    (tmp_path / "fork.toml").write_text(exports[0].replace('"kept"', '"fork"'))
+    edgectl(tmp_path, "plan", "fork.toml")
+    (tmp_path / "old.toml").write_text(exports[0])
+    edgectl(tmp_path, "deploy", "old.toml")
+    (image,) = (line for line in exports[0].splitlines() if line.startswith("image"))
+    assert image in edgectl(tmp_path, "show", "kept").stdout
 
 
 def test_docker_never_returns_the_image_of_an_earlier_build(edgectl, docker, tmp_path):

@@ -20,6 +20,7 @@ from edge.ctl.build import (
     base_registries,
     build_secrets,
     cancellation,
+    context_files,
     inputs,
     layer_cache,
     local_images,
@@ -78,6 +79,8 @@ class Engine(msgspec.Struct, frozen=True):
             if build.inline:
                 file.write_text(build.inline)
             inputs.check_excluded(private, context, file, self.kind)
+            copy = Path(scratch, "context")
+            source = context_files.without_git_credentials(context, file, self.kind, copy)
             options = [f"--platform=linux/{architecture}"]
             options += [f"--target={build.target}"] if build.target else []
             options += [f"--build-arg={key}={value}" for key, value in build.args]
@@ -87,7 +90,7 @@ class Engine(msgspec.Struct, frozen=True):
             environment = self._environment(build, file, Path(scratch))
 
             def run(*more: str) -> None:
-                command = [self.program, "build", *options, *more, str(context)]
+                command = [self.program, "build", *options, *more, str(source)]
                 self._run_build(command, environment, architecture, secrets.values(), notify)
 
             if self.kind == "docker":

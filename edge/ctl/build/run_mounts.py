@@ -73,11 +73,17 @@ def describe_files(context: Path, options: dict[str, str], ignore_files: Sequenc
 
 def check_unmounted(private: Sequence[Path], context: Path, dockerfile: str) -> None:
     """Raise if a step mounts one of these paths. Buildah applies no ignore file to a mount."""
-    mounted = [_mounted_path(context, options) for _, options in untracked_mounts(dockerfile, ())]
+    mounted = mounted_paths(context, dockerfile)
     for path in filter(Path.exists, map(inputs.real_path, private)):
-        if any(path.is_relative_to(e) or e.is_relative_to(path) for e in mounted if e):
+        if any(path.is_relative_to(e) or e.is_relative_to(path) for e in mounted):
             problem = f"{path} holds credentials, and `RUN --mount` can read even ignored files"
             raise ImageError(f"{problem}; move it out of the build context")
+
+
+def mounted_paths(context: Path, dockerfile: str) -> list[Path]:
+    """Return the parts of the context that the steps of a Dockerfile mount."""
+    paths = (_mounted_path(context, options) for _, options in untracked_mounts(dockerfile, ()))
+    return [each for each in paths if each]
 
 
 def _mounted_path(context: Path, options: dict[str, str]) -> Path | None:

@@ -4,13 +4,18 @@ A pipeline often keeps them in the workspace that it has checked out.
 """
 
 import os
+import re
 from pathlib import Path
 
 from edge.ctl.home import contexts
 from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
 
-GIT_CONFIG = "/.git/config"
-"""CI services store the repository's access token in this file."""
+_GIT_CONFIG = re.compile(r"/\.git/((modules|worktrees)/.+/)?config(\.worktree)?$", re.IGNORECASE)
+
+
+def is_git_config(path: Path) -> bool:
+    """Return whether a file has a repository's settings, where CI services store their token."""
+    return _GIT_CONFIG.search(str(path)) is not None
 
 
 class ProtectedFiles:
@@ -29,4 +34,4 @@ class ProtectedFiles:
     def __contains__(self, resolved: Path) -> bool:
         """Compare in lower case, as the file systems of macOS do."""
         name = str(resolved).lower()
-        return name.endswith(GIT_CONFIG) or f"{name}/".startswith(self._prefixes)
+        return is_git_config(resolved) or f"{name}/".startswith(self._prefixes)
