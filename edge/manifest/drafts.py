@@ -100,6 +100,8 @@ class Draft:
     disk_line: int = field(default=0, compare=False)
     has_default_failover: bool = field(default=False, compare=False)
     """Whether the manifest omits `failover`."""
+    has_implied_timeout: bool = field(default=False, compare=False)
+    """Whether a job's timeout follows from the ``restart`` of a Compose service."""
     image_health_keys: tuple[str, ...] = ()
     """The health check settings that the image's ``HEALTHCHECK`` supplies."""
     build: Build | None = None
@@ -178,6 +180,10 @@ class Manifest:
     """The lines to show to the user about unused values, or the conversion of a Compose file."""
     values: Mapping[str, ValueTable] = field(default_factory=dict, compare=False, repr=False)
     """All of ``[values]``. Each workload is signed with the entries that it uses."""
+    literal_placeholders: tuple[tuple[str, ManifestError], ...] = field(default=(), compare=False)
+    """The key of each ``@{key}`` in a field that is not a template, and a warning about it."""
+    used_variables: frozenset[str] = field(default=frozenset(), compare=False)
+    """The variables that a Compose file reads from the environment or from env files."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

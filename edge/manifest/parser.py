@@ -120,6 +120,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
         together=is_together,
         file=place.source.file,
         values=texts,
+        literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
     )
 
 

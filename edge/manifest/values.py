@@ -6,15 +6,23 @@ from dataclasses import replace
 import msgspec
 
 from edge import names, substitution
+from edge.errors import ManifestError
 from edge.manifest import converters, scalars
-from edge.manifest.drafts import Draft
-from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, expect_table
+from edge.manifest.drafts import Draft, Manifest
+from edge.manifest.fields import (
+    PLACEHOLDER_ADVICE,
+    Place,
+    TomlTable,
+    convert_or_raise_at,
+    expect_table,
+)
 from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, ValueTable, Workload
 from edge.substitution import NODE_LABEL, SITE_LABEL
 from edge.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
 SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"
+COMMAND_ADVICE = "placeholders work only in `env` and `files`, so pass the value in a variable"
 Overrides = dict[str, dict[str, str]]
 """Key → name of a site or device → text."""
 
@@ -112,6 +120,41 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
         if near:
             advice = f"a workload uses @{{{near}}}, so check the spelling of both"
         yield f"warning: no workload uses these values: {join_truncated(unused)}; {advice}"
+
+
+def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
+    """Yield the key of each placeholder that no device replaces, with a warning at its place."""
+    if place.path[:1] == ("workload",) and place.path[2:] in {("env",), ("hostname",)}:
+        return
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield from find_literal_placeholders(name, place)
+            yield from find_literal_placeholders(item, place.at(name))
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from find_literal_placeholders(item, place.at(index))
+    elif isinstance(value, str):
+        is_command = "command" in place.path or "entrypoint" in place.path
+        advice = COMMAND_ADVICE if is_command else PLACEHOLDER_ADVICE
+        for escape, key in dict.fromkeys(substitution.LABEL_PLACEHOLDER_PATTERN.findall(value)):
+            if not escape:
+                yield key, place.error(f"@{{{key}}} stays as written: {advice}")
+
+
+def with_placeholder_warnings(parsed: Manifest) -> Manifest:
+    """Turn the literal placeholders whose key the manifest knows into notices.
+
+    The others may be a program's own syntax, unless the fleet has such a label.
+    """
+    known = {SITE_LABEL, NODE_LABEL, *parsed.values}
+    for workload in (each.template for each in parsed.workloads):
+        known.update(workload.values, workload.require, workload.prefer)
+    warnings = (f"warning: {text}" for key, text in parsed.literal_placeholders if key in known)
+    return replace(
+        parsed,
+        notices=(*parsed.notices, *dict.fromkeys(warnings)),
+        literal_placeholders=tuple(e for e in parsed.literal_placeholders if e[0] not in known),
+    )
 
 
 def size_advice(workloads: Sequence[Workload]) -> str:

@@ -14,7 +14,7 @@ import pytest
 from tests.support import fake_devices, hubs, registries
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-COMMITS = {"0.2.0": "ce474095", "0.3.0": "d4bdac93"}
+COMMITS = {"0.2.0": "ce474095", "0.3.0": "d4bdac93", "0.4.0": "1c9293b6"}
 PROJECT = """\
 services:
   db:
@@ -51,6 +51,9 @@ class Fleet:
         return file
 
     def deploy_with(self, release: str, file: Path, **variables: str) -> None:
+        self.run_with(release, "deploy", str(file), "--yes", **variables)
+
+    def run_with(self, release: str, *words: str, **variables: str) -> None:
         source = self.site.folder / release
         if not source.exists():
             source.mkdir()
@@ -59,7 +62,7 @@ class Fleet:
             subprocess.run(["tar", "-x"], input=tar, cwd=source, check=True)
         program = "from edge.ctl.main import main; raise SystemExit(main())"
         variables |= {"EDGE_HOME": str(self.site.home), "PYTHONPATH": str(source)}
-        command = [sys.executable, "-c", program, "deploy", file, "--yes"]
+        command = [sys.executable, "-c", program, *words]
         subprocess.run(command, cwd=source, env=os.environ | variables, check=True)
 
     def deploy(self, file: Path, code: int = 0) -> str:
@@ -124,7 +127,6 @@ def test_a_deployment_of_0_3_is_unchanged_until_the_file_chooses_a_reading(fleet
     fleet.deploy_with("0.3.0", file)
     plan = fleet.site.rows("plan", str(file))
     assert not plan["is_new_version"]
-    assert "x-edge: { read_as: 0.2.0 }" in str(plan["notes"])
     for release, behaviour in BEHAVIOUR.items():
         fleet.deploy(fleet.write("new", PROJECT + f"x-edge: {{ read_as: {release} }}"))
         assert fleet.behaviour("new") == behaviour

@@ -144,26 +144,11 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
 def _prepare(
     fleet: "Fleet", file: Path, compose: "ComposeOptions", *, is_yes: bool
 ) -> "PreparedDeploy":
-    """Plan a file's deploy and print its notices. The notes on an unchanged one take one line."""
-    from edge.ctl.deploy import pipeline
+    from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy.loading import deployed_reading, manifests
 
     parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
-    notes = []
-    for notice in parsed.notices:
-        if fleet.is_verbose or notice.startswith("warning:"):
-            terminal.print_message(notice)
-        else:
-            notes.append(notice)
-    try:
-        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_yes=is_yes)
-        if len(notes) > 1 and not draft.plan.is_new_version:
-            # They are still counted, because an ignored edit may be why nothing has changed.
-            notes = [f"{parsed.file}: {len(notes)} notes; --verbose shows them"]
-    finally:  # a note may explain an error
-        for note in notes:
-            terminal.print_message(note)
-    return draft
+    return confirmation.prepare_with_notices(fleet, parsed, compose, is_yes=is_yes)
 
 
 @click.command()

@@ -14,6 +14,7 @@ from edge.errors import ManifestError
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
 
+WARNING = "warning: "
 SPREAD_OVER_SITE_NOTICE = (
     "the services may run on different devices of a site, and volumes are not shared between them"
 )
@@ -48,14 +49,14 @@ def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
 
 def format_notices(outcomes: Iterable[tuple[str, Translation]]) -> tuple[str, ...]:
     """Return the distinct notices in file order, followed by the ignored keys."""
-    notices: set[tuple[str, int, str]] = set()
+    notices: set[tuple[str, int, str, str]] = set()
     ignored: dict[tuple[str, str], list[str]] = {}
     for name, item in outcomes:
         if isinstance(item, Notice):
-            notices.add((item.at.node.file, item.at.node.line, f"{name}: {item.text}"))
+            notices.add((item.at.node.file, item.at.node.line, name, item.text))
         elif isinstance(item, IgnoredKey):
             ignored.setdefault((item.key, item.why), []).append(name)
-    lines = [_format_notice(*notice) for notice in sorted(notices)]
+    lines = list(_merge_notices(sorted(notices)))
     unexplained = sorted(key for key, why in ignored if not why)
     lines += [f"ignored: {', '.join(unexplained)}"] if unexplained else []
     for (key, why), names in ignored.items():
@@ -72,12 +73,17 @@ def format_reading_differences(outcomes: Iterable[tuple[str, Translation]]) -> t
     return tuple(f"{text} ({text_utils.join_truncated(each)})" for text, each in names.items())
 
 
-def _format_notice(file: str, line: int, text: str) -> str:
-    """Return ``file:line: workload: text``, with a ``warning:`` moved to the front."""
-    workload, is_warning, rest = text.partition(": warning: ")
-    if is_warning:
-        return f"warning: {file}:{line}: {workload}: {rest}"
-    return f"{file}:{line}: {text}"
+def _merge_notices(notices: Iterable[tuple[str, int, str, str]]) -> Iterator[str]:
+    """Yield ``file:line: workloads: text``. A warning appears once, at its first line in a file."""
+    groups: dict[tuple[object, ...], list[tuple[str, int, str, str]]] = {}
+    for notice in notices:
+        file, _, _, text = notice
+        groups.setdefault((file, text) if text.startswith(WARNING) else notice, []).append(notice)
+    for group in groups.values():
+        file, line, _, text = group[0]
+        names = ", ".join(dict.fromkeys(name for _, _, name, _ in group))
+        prefix = WARNING if text.startswith(WARNING) else ""
+        yield f"{prefix}{file}:{line}: {names}: {text.removeprefix(WARNING)}"
 
 
 def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:

@@ -164,6 +164,10 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         swarm=result.swarm,
         reading=result.reading,
         reading_differences=result.reading_differences,
+        used_variables=result.used_variables,
+        literal_placeholders=tuple(
+            (key, result.map_error_to_compose_line(at)) for key, at in parsed.literal_placeholders
+        ),
         given=given,
         optional_secrets=optional,
     )
@@ -227,8 +231,10 @@ def _compose_errors(result: ConversionResult) -> Iterator[None]:
 
 
 def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:
-    """Return a workload with the line numbers of the Compose file."""
+    """Return a workload with the origins of its settings in the Compose file."""
     keys = ("build" if draft.build else "image", "ports")
     origins = (result.origins.get(("workload", draft.name, key)) for key in keys)
     line, ports_line = (at.node.line if at else 0 for at in origins)
-    return replace(draft, line=line, ports_line=ports_line)
+    timeout = result.origins.get(("workload", draft.name, "run", "timeout"))
+    is_implied = timeout is not None and timeout.path[-1] == "restart"
+    return replace(draft, line=line, ports_line=ports_line, has_implied_timeout=is_implied)

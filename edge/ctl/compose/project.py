@@ -95,6 +95,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     secret_rules: SecretRules = SecretRules()
     variables: Mapping[str, str] = {}
     """The project's variables, from which build secrets may come."""
+    used_variables: frozenset[str] = frozenset()
     reading: str = ""
     """The reading that the file chooses, or ""."""
     reading_differences: tuple[str, ...] = ()
@@ -160,6 +161,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         writable_folders=project.writable_folders,
         secret_rules=project.secret_rules,
         variables=project.variables,
+        used_variables=frozenset(loaded.sources.scopes[request.file].used),
         reading=project.reading,
         reading_differences=(*differences, *result.reading_differences),
     )

@@ -44,12 +44,9 @@ def format_setting(reading: str) -> str:
 
 def format_notes(reading: str, differences: Sequence[str]) -> tuple[str, ...]:
     """Return the notes of a plan. ``differences`` describe what 0.2.0 does with the file."""
-    if not differences:
+    if reading == CURRENT or not differences:
         return ()
     listed = "; ".join(differences)
-    if reading == CURRENT:
-        note = f"Tutti {LEGACY} read this file differently: {listed}"
-        return (f"{note}. For that behaviour, {format_setting(LEGACY)}",)
     note = f"this deployment keeps the behaviour of Tutti {LEGACY}: {listed}"
     advice = f"For the same in a new deployment, {format_setting(LEGACY)}"
     return (f"{note}. {advice}; for today's behaviour, write {CURRENT} there",)

@@ -13,11 +13,11 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.commands.autodeploy import sources
 from edge.ctl.commands.autodeploy.sources import Source
 from edge.ctl.commands.autodeploy.workers import Send
-from edge.ctl.commands.shared import confirmation, input_files
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import pipeline, submission
-from edge.ctl.deploy.loading import deployed_reading, project_folder
+from edge.ctl.deploy import submission
+from edge.ctl.deploy.loading import deployed_reading, manifests, project_folder
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home.keys import OperatorKey
@@ -80,7 +80,7 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
         return
     with _open(options) as fleet:
         try:
-            draft = pipeline.prepare_from_manifest(
+            draft = confirmation.prepare_with_notices(
                 fleet, parsed, compose, is_yes=options.is_yes, is_temporary=True
             )
             submission.check_schedulable(draft, allow_unplaced=options.allow_unplaced)
@@ -165,7 +165,7 @@ def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOp
             file = Path(name)
         lookup = cache(partial(_fetch_reading, options))
         compose = msgspec.structs.replace(compose, deployed_reading=lookup)
-        parsed = input_files.load(file, compose, read.add)
+        parsed = manifests.load_manifest(file, compose, read.add)
         if file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder  # rarely needed
 

@@ -2,12 +2,46 @@
 
 import click
 
+from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.deploy import pipeline
+from edge.ctl.deploy.loading import shown_notes
 from edge.ctl.deploy.previews import brief_text, data_warnings, plan_text
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.text_utils import join_truncated
+from edge.manifest import Manifest
+from edge.text_utils import join_truncated, pluralise
+
+
+def prepare_with_notices(
+    fleet: Fleet, parsed: Manifest, compose: ComposeOptions, **flags: bool
+) -> PreparedDeploy:
+    """Plan a file's deploy, and print its warnings and new notes. Old notes are only counted."""
+    notes = []
+    for notice in parsed.notices:
+        if fleet.is_verbose or notice.startswith("warning:"):
+            terminal.print_message(notice)
+        else:
+            notes.append(notice)
+    shown = notes
+    record = contexts.home_folder() / shown_notes.FOLDER / fleet.context.fleet / parsed.name
+    try:
+        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, **flags)
+        if draft.before:
+            shown = shown_notes.find_new(record, notes)
+        if len(shown) > 1 and not draft.plan.is_new_version:
+            shown = []
+        else:
+            shown_notes.save(record, parsed.notices)
+    finally:  # a note may explain an error
+        for note in shown:
+            terminal.print_message(note)
+    if hidden := len(notes) - len(shown):  # an ignored edit may be why nothing has changed
+        terminal.print_message(f"{parsed.file}: --verbose shows {pluralise(hidden, 'more note')}")
+    return draft
 
 
 def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -> None:

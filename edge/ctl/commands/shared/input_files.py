@@ -1,7 +1,6 @@
 """Chooses and loads the manifest or Compose file of a command."""
 
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -64,15 +63,11 @@ def _find(options: ComposeOptions) -> tuple[Path, ComposeOptions]:
     return Path(chosen), options
 
 
-def load(
-    file: Path,
-    options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
-    on_read: Callable[[Path], None] | None = None,
-) -> "Manifest":
+def load(file: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS) -> "Manifest":
     """Load a manifest or Compose file, and print its notices."""
     from edge.ctl.deploy.loading import manifests  # imported while the hub answers
 
-    parsed = manifests.load_manifest(file, options, on_read)
+    parsed = manifests.load_manifest(file, options)
     for notice in parsed.notices:
         terminal.print_message(notice)
     return parsed

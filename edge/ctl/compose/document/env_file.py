@@ -97,7 +97,7 @@ class EnvFileParser:
             sign = match["sign"]
             value = line[match.end() :]
         if sign or name in self._outer:
-            self._store(name, value if sign else self._outer[name])
+            self._store(name, value if sign else self.scope.read(name) or "")
         return end
 
     def _parse_statement(self, text: str, start: int, *, is_lenient: bool) -> int:
@@ -112,7 +112,7 @@ class EnvFileParser:
             self._warn(f"{quote_value(name)} is not a valid variable name: {advice}")
         if not match["sign"]:
             if name in self._outer:
-                self._store(name, self._outer[name])
+                self._store(name, self.scope.read(name) or "")
             self._bare[name] = ""
             return at
         if quoted := _QUOTED.match(text, at):

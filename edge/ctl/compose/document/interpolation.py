@@ -67,9 +67,16 @@ class Scope:
         """Variable from an env file → an unset variable that its value refers to."""
         self.too_large: ChainMap[str, None] = ChainMap()
         """Variables from env files that cannot be used, because of their size."""
+        self.used: set[str] = parent.used if parent else set()
+        """The names that were read in any scope of the project."""
         if parent:
             self.incomplete = parent.incomplete.new_child()
             self.too_large = parent.too_large.new_child()
+
+    def read(self, name: str) -> str | None:
+        """Return a variable's value, and record its use."""
+        self.used.add(name)
+        return self.values.get(name)
 
 
 def interpolate_tree(node: YamlNode, scope: Scope, folder: str | None = None) -> YamlNode:
@@ -171,7 +178,7 @@ class _Expansion:
         name = match["name"]
         rule = match["rule"] or ""
         word = match["word"]
-        value = self._scope.values.get(name)
+        value = self._scope.read(name)
         is_too_large = name in self._scope.too_large
         is_set = is_too_large or (bool(value) if ":" in rule else value is not None)
         if "+" in rule:  # the value itself is not used

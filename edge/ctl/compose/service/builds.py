@@ -52,8 +52,8 @@ def translate_build(service: ComposeService, build: YamlCursor) -> Iterator[Tran
 
 def _arguments(service: ComposeService, table: YamlCursor) -> Iterator[ManifestField]:
     for name, at in environment.read_key_value_pairs(table).items():
-        variables = service.project.sources.scopes[at.node.file].values
-        if (value := environment.entry_value(name, at, variables)) is not None:
+        scope = service.project.sources.scopes[at.node.file]
+        if (value := environment.entry_value(name, at, scope)) is not None:
             yield ManifestField(("build", "args", name), value, at)
 
 

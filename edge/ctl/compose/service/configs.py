@@ -114,6 +114,7 @@ def _device_file(file: YamlCursor, target: str, at: YamlCursor) -> Iterator[Tran
 def _variable(project: ComposeProject, name: YamlCursor) -> str:
     if name.text() in protected_variables.PROTECTED_VARIABLES:
         raise name.error(protected_variables.explain_refusal(name.text()))
+    project.sources.scopes[name.node.file].used.add(name.text())
     text = project.variables.get(name.text())
     if text is None:
         raise name.error(f"cannot read {name.text()}: it is not set")

@@ -55,7 +55,7 @@ def read_variables(
     own: dict[str, tuple[str, YamlCursor]] = {}
     unset: dict[str, YamlCursor] = {}
     for name, entry in read_key_value_pairs(service.at.get_or_empty("environment")).items():
-        value = entry_value(name, entry, service.project.sources.scopes[entry.node.file].values)
+        value = entry_value(name, entry, service.project.sources.scopes[entry.node.file])
         if value is None:
             unset[name] = entry
         else:
@@ -98,10 +98,10 @@ def interpolated_names(at: YamlCursor) -> tuple[str, ...]:
     return at.node.variables if isinstance(at.node, ScalarNode) else ()
 
 
-def entry_value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | None:
+def entry_value(name: str, at: YamlCursor, scope: Scope) -> str | None:
     """Return the value of an ``environment`` entry, or None if the variable is unset.
 
-    An entry without a value takes it from ``values``. An unquoted True becomes ``true``, as in
+    An entry without a value takes it from ``scope``. An unquoted True becomes ``true``, as in
     Docker. An interpolated value is always text, even if it is empty or reads ``null``.
     """
     if isinstance(at.node, ScalarNode) and at.node.variables:
@@ -109,7 +109,7 @@ def entry_value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | N
     if at.is_empty and name in protected_variables.PROTECTED_VARIABLES:
         raise at.error(protected_variables.explain_refusal(name))
     if at.is_empty:
-        return values.get(name)
+        return scope.read(name)
     text = at.text()
     is_plain = isinstance(at.node, ScalarNode) and at.node.is_plain
     return text.lower() if is_plain and text in YAML_TRUE_LITERALS | YAML_FALSE_LITERALS else text

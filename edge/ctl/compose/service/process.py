@@ -25,6 +25,10 @@ DEFAULT_JOB_RETRIES = 10
 """Retries of a failed job. Compose retries forever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
 """The time limit for a Compose service that runs as a one-off job. Compose itself has none."""
+ON_FAILURE_WARNING = (
+    "warning: `restart: on-failure` makes this a job, so a deploy waits until it exits;"
+    " for a server write `restart: always`, or confirm the job with `x-edge: { run: {} }`"
+)
 STRING_KEYS = ("user", "working_dir", "hostname", "stop_signal")
 
 
@@ -125,9 +129,8 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
         is_unlimited = may_be_daemon and not _is_needed(service)
         timeout = NO_TIMEOUT_TEXT if is_unlimited else JOB_TIMEOUT
         yield ManifestField(("run", "timeout"), timeout, place)
-        if may_be_daemon:
-            notice = f"the service runs as a one-time job (retries: {retries}, timeout: {timeout})"
-            yield Notice(f"{notice}; for a server write `restart: always`", place)
+        if may_be_daemon and service.get("x-edge", "run") is None:
+            yield Notice(ON_FAILURE_WARNING, place)
     elif at is not None and policy in JOB_RESTART_POLICIES and policy != "on-failure":
         notice = "the service is restarted anyway, because it looks like a server"
         yield Notice(f"{notice}; to run it once, remove its ports and health check", at)

@@ -26,6 +26,8 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import eligibility, handover
 from edge.names import workload_of
 from edge.secret_files import SECRET_FILES_FEATURE
+from edge.text_utils import join_truncated
+from edge.units import DAY
 
 
 def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
@@ -145,6 +147,29 @@ def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
     return replace(request, workloads=workloads), [DeployNotice(e, "plan-note") for e in notes]
 
 
+def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Keep the limit that 0.3.0 gave ``restart: on-failure``, if the workloads are otherwise equal.
+
+    A revision that only lifted it would run every run-once job again.
+    """
+    before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
+    if before is None:
+        return request, ()
+    kept = {}
+    for job in (each for each in request.workloads if each.name in request.implied_timeouts):
+        old = before.workloads_by_name.get(job.name, job).run
+        if job.run and not job.run.has_timeout and old and old.timeout == DAY:
+            kept[job.name] = replace(job, run=replace(job.run, timeout=old.timeout))
+    workloads = tuple(kept.get(each.name, each) for each in request.workloads)
+    if not kept or workloads != before.workloads:
+        return request, ()
+    warning = (
+        f"{join_truncated(kept)}: the deployed timeout of 24h stays until a service changes;"
+        " to lift it now, write `x-edge: { run: { timeout: none } }` in the service"
+    )
+    return replace(request, workloads=workloads), [DeployNotice(warning, "plan-warning")]
+
+
 STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     old_machines.drop_temporary_mark,
     keep_released_images,  # later steps depend on the images
@@ -155,4 +180,5 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     old_machines.downgrade_workloads,
     fall_back_to_plaintext,  # for the secrets that the downgrade has left
     record_reading,  # the mark depends on the final workloads
+    keep_job_timeouts,  # compares the marked workloads with the deployed ones
 )

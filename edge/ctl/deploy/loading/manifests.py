@@ -44,7 +44,7 @@ def load_manifest(
     """
     text, file = _text(path)
     with _explain_kubernetes(text, file):
-        parsed = _parse(text, file, options, on_read)
+        parsed = values.with_placeholder_warnings(_parse(text, file, options, on_read))
     return builds.with_build_flags(parsed, no_cache=options.no_cache, pull=options.pull)
 
 

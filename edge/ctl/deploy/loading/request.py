@@ -16,7 +16,7 @@ from edge.ctl.deploy.revisions.port_conflicts import BlueGreenConflict
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.documents import Deployment, ImageOrigin
-from edge.errors import EdgeError, TrustError
+from edge.errors import EdgeError, ManifestError, TrustError
 from edge.manifest import Manifest
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.swarm import SwarmPlacement
@@ -69,6 +69,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What Tutti 0.2.0 does differently with the Compose file."""
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
+    implied_timeouts: frozenset[str] = frozenset()
+    """Jobs whose timeout follows from the ``restart`` of a Compose service."""
+    literal_placeholders: tuple[tuple[str, ManifestError], ...] = ()
+    """Keys that are not replaced, each with the warning to show if it is a device's label."""
     origins: Mapping[str, ImageOrigin] = {}
     """Workload name → the manifest's image, for the workloads with deploy keys."""
     image_lookup: images.ManifestImages | None = None
@@ -141,6 +145,8 @@ def build_request(
         rollout=parsed.rollout.template if parsed.rollout else None,
         together=parsed.together,
         default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
+        implied_timeouts=frozenset(w.name for w in parsed.workloads if w.has_implied_timeout),
+        literal_placeholders=parsed.literal_placeholders,
         origins=origins.manifest_origins(parsed, workloads),
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,

@@ -1,10 +1,10 @@
 """Adds the warnings and notes that apply only when a file is deployed."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import rotation_status
+from edge import placement, rotation_status
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
@@ -12,8 +12,12 @@ from edge.ctl.deploy.previews import job_timeouts, seed_plan, typos, value_plan
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, site_checks, unverified
+from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import handover
+from edge.names import NodeName, Slot, replica_of, workload_of
+from edge.substitution import NODE_LABEL
+from edge.text_utils import join_truncated
 
 
 def add_manifest_warnings(
@@ -24,8 +28,8 @@ def add_manifest_warnings(
     plan = replace(plan, warnings=(*_warnings(fleet, request, draft, notices), *plan.warnings))
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
-    notes = (each.text for each in notices if each.kind == "plan-note")
-    plan = replace(plan, notes=(*plan.notes, *notes))
+    notes = [each.text for each in notices if each.kind == "plan-note"]
+    plan = replace(plan, notes=(*plan.notes, *notes), known_notes=plan.known_notes.union(notes))
     return seed_plan.add_seed_notes(
         plan, draft.impact_input, request.local_folders, draft.changed_secrets
     )
@@ -42,6 +46,9 @@ def _warnings(
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from typos.find_likely_typos(replace(draft.impact_input, before=draft.running))
     yield from value_plan.unknown_name_warnings(draft.deployment, draft.impact_input.nodes.values())
+    labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
+    yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)
+    yield from _stopped_replicas(draft, device_rows.devices_by_replica(rows.replicas, request.name))
     yield from site_checks.unknown_site_warnings(
         draft.deployment, draft.impact_input.nodes.values()
     )
@@ -50,6 +57,25 @@ def _warnings(
         yield f"{progress.summary}; run {progress.advice}"
     yield from hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
     yield from job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
+
+
+def _stopped_replicas(draft: PreparedDeploy, running: Mapping[Slot, NodeName]) -> Iterator[str]:
+    """Warn of the replicas that stop because their device no longer qualifies, as with ``--on``."""
+    targets = {each.slot: each.node for each in draft.plan.changes}
+    stopped = []
+    for slot, name in sorted(running.items()):
+        workload = draft.impact_input.new_workloads.get(workload_of(slot))
+        device = draft.impact_input.nodes.get(name)
+        if workload is None or device is None or targets.get(slot):
+            continue
+        is_intended = slot in targets and NODE_LABEL not in workload.require  # listed as removed
+        if not is_intended and placement.eligible(workload, site=device.site, labels=device.labels):
+            stopped.append(f"{replica_of(slot)} on {name}")
+    if stopped:
+        yield (
+            f"this stops {join_truncated(stopped)}, because --on or the file excludes the device;"
+            " to try a change on one device, deploy it under another `name`"
+        )
 
 
 def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> DeployPlan:

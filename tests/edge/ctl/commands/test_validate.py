@@ -151,3 +151,36 @@ def test_validate_warns_of_a_folder_with_too_many_files(edgectl, monkeypatch):
         Path("tiles", name).write_text("1")
     Path("compose.yaml").write_text(COMPOSE + "    volumes: ['./tiles:/d:ro']\n")
     assert "warning: tiles " in edgectl("validate").err
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        'command = ["--plc=@{KEY}"]',
+        'entrypoint = ["@{KEY}"]',
+        'volumes = ["/srv/@{KEY}:/d"]',
+        'health.http = "http://:80/@{KEY}"',
+        'health.command = ["ping", "@{KEY}"]',
+        'run.topic = "mqtt://broker.example/@{KEY}"',
+        'working_folder = "/@{KEY}"',
+    ],
+)
+def test_a_known_placeholder_that_stays_as_written_is_a_warning(edgectl, setting):
+    head = 'name = "a"\nvalues.plc = "x"\n[workload.w]\nimage = "a.example/w:1"\n'
+    for key in ("plc", "site", "room", "upstream"):
+        text = f'{head}env.A = "@{{plc}}@{{room}}"\n{setting.replace("KEY", key)}'
+        Path("a.toml").write_text(text)
+        places = [line.split()[1] for line in edgectl("validate", "a.toml").err.splitlines()]
+        assert places == ([] if key == "upstream" else ["a.toml:6:"])
+
+
+def test_a_placeholder_in_a_compose_command_is_a_warning(edgectl):
+    Path("compose.yaml").write_text(COMPOSE + "    command: serve @{site}")
+    assert "warning: compose.yaml:5" in edgectl("validate", ".").err
+
+
+def test_services_share_one_line_for_the_same_warning(edgectl):
+    services = "".join(f"  app{n}: {{image: a, depends_on: [missing]}}\n" for n in range(3))
+    Path("compose.yaml").write_text(COMPOSE + services)
+    (warning,) = (each for each in edgectl("validate").err.splitlines() if "warning:" in each)
+    assert all(f"app{n}" in warning for n in range(3))

@@ -67,6 +67,11 @@ def test_deploy_restart_condition_none_makes_a_job():
     assert "run" not in service(lines.replace("none", "on-failure"))
 
 
-def test_on_failure_job_gets_a_notice():
+def test_on_failure_job_gets_a_warning_until_it_is_confirmed():
     """It may be a server, such as a database, that declares no port."""
-    assert "for a server write `restart: always`" in conversion_notices("restart: on-failure")
+    warning = conversion_notices("restart: on-failure")
+    assert warning.startswith("warning:")
+    assert "`restart: always`" in warning
+    confirmed = "restart: on-failure\nx-edge: { run: {} }"
+    assert not conversion_notices(confirmed)
+    assert service(confirmed) == service("restart: on-failure")

@@ -1,0 +1,36 @@
+"""Remembers which notes about a Compose file `deploy` has printed on this machine.
+
+A revision cannot tell, because most notes are about settings that it lacks. Errors are ignored:
+without the record, the notes are printed again.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from edge import files
+from edge.errors import StoreError
+
+FOLDER = "shown-notes"
+_POSITION = re.compile(r"^.*?:\d+: ")
+
+
+def find_new(record: Path, notes: Sequence[str]) -> list[str]:
+    """Return the notes that are not in the record, at any line of the file."""
+    with suppress(OSError):
+        known = record.read_bytes().split()
+        return [each for each in notes if _digest(each) not in known]
+    return list(notes)
+
+
+def save(record: Path, notes: Iterable[str]) -> None:
+    content = b"\n".join(map(_digest, notes))
+    with suppress(StoreError):
+        if content or record.exists():
+            files.write(record, content)
+
+
+def _digest(note: str) -> bytes:
+    return hashlib.sha256(_POSITION.sub("", note).encode(errors="replace")).hexdigest().encode()
