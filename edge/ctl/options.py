@@ -249,7 +249,9 @@ def build_options(command: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--no-cache", is_flag=True, help="Build without the builder's cache.")
     @click.option("--pull", is_flag=True, help="Pull the base images of builds again.")
     @click.option(
-        "--allow-outside-builds", is_flag=True, help="Let a folder's builds read files outside it."
+        "--allow-outside-builds",
+        is_flag=True,
+        help="Let a folder's builds read untracked files outside it.",
     )
     @functools.wraps(command)
     def run(

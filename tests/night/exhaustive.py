@@ -272,7 +272,8 @@ EXHAUSTIVE_PARTS = {
         15,
         "jobs and functions",
         integration(
-            "runs runs_power update_order update_order_fleet functions function_summaries"
+            "runs runs_daemon runs_power"
+            " update_order update_order_fleet functions function_summaries"
             " compose_health"
         ),
         ("node/runs", "node/functions", "node/reconcile", "edge/runs"),
@@ -417,7 +418,7 @@ EXHAUSTIVE_PARTS = {
     "compatibility": Part(
         25,
         "scripts, files and a fleet of 0.3.0, under both releases",
-        integration("released_fleet released_inputs released_script"),
+        integration("released_fleet released_inputs released_projects released_script"),
         ("edge/ctl/commands", "edge/ctl/compose", "edge/manifest", "edge/api", "hub/telemetry"),
     ),
     "image-bridge": Part(

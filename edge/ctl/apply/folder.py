@@ -1,5 +1,6 @@
 """Reads a folder of manifests and Compose files, with its ``fleet.toml``."""
 
+import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator
@@ -13,7 +14,7 @@ from edge import files
 from edge.ctl.apply import build_pins, fleet_file, pins
 from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
-from edge.ctl.build import inputs
+from edge.ctl.build import confinement, inputs
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.deploy.loading import kubernetes, manifests, project_folder
 from edge.ctl.home import contexts
@@ -24,6 +25,7 @@ from edge.manifest.fields import combined_error
 from edge.model import Workload
 
 LOCK_FILE_MODE = 0o644  # like other files in git
+HARMLESS_VARIABLES = frozenset({"COMPOSE_PROJECT_NAME", "HOME", "PWD"})
 MANIFESTS_MAX = 1000
 MANIFEST_SUFFIXES = frozenset({".toml", *manifests.YAML_SUFFIXES})
 WORKLOAD_HEADER_PATTERN = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
@@ -49,7 +51,20 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
         notices = (notice for each in self.manifests for notice in each.notices)
         advice = "to deploy it, rename it with a lower-case extension"
         skipped = (f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
-        return (*notices, *skipped, *self.pin_notes)
+        variables = filter(None, map(_environment_warning, self.manifests))
+        return (*notices, *variables, *skipped, *self.pin_notes)
+
+
+def _environment_warning(parsed: Manifest) -> str:
+    """Name every variable that a file takes from the pipeline, because it may be a credential."""
+    secrets = (each for build in inputs.unpinned_builds(parsed).values() for each in build.secrets)
+    used = parsed.used_variables.union(each.env for each in secrets)
+    names = ", ".join(sorted(used.intersection(os.environ) - HARMLESS_VARIABLES))
+    return names and (
+        f"warning: {parsed.file} reads {names} from this machine's environment, and a commit could"
+        " read any other variable; move settings to .env and passwords to `edgectl secret set`,"
+        " or give this command only the variables that it needs"
+    )
 
 
 def read_manifest_folder(
@@ -80,8 +95,9 @@ def read_manifest_folder(
             build_pins.apply_pinned_builds(each, builds, is_required=is_promoted) for each in pinned
         )
     if not options.allows_outside_builds:
+        limits = confinement.Confinement(path)
         for parsed in pinned:
-            inputs.check_confined(parsed)
+            limits.check(parsed)
     advice = "run `edgectl pin` to update it" if is_promoted else "pass --build to rebuild it"
     notes = build_pins.describe_pins(pinned, settings, advice)
     return replace(folder, manifests=pinned, pin_notes=tuple(notes))
@@ -211,8 +227,7 @@ def _check_links(path: Path, entries: Iterable[Path]) -> None:
 
     Stages may share a manifest through a link within their Git repository.
     """
-    folder = path.resolve()
-    top = next((each for each in (folder, *folder.parents) if (each / ".git").exists()), folder)
+    top = confinement.repository_root(path.resolve())
     for file in entries:
         is_read = file.suffix in MANIFEST_SUFFIXES or file.name == pins.LOCK_FILE_NAME
         target = file.resolve()

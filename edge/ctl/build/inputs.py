@@ -12,7 +12,6 @@ from edge.manifest.drafts import BuildSecret
 
 DOCKERFILES = ("Dockerfile", "Containerfile")
 IGNORE_FILES = (".containerignore", ".dockerignore")
-OUTSIDE_ADVICE = "if you trust everyone who can change this folder, pass --allow-outside-builds"
 
 
 def find_dockerfile(build: Build, context: Path) -> Path | None:
@@ -30,31 +29,11 @@ def find_dockerfile(build: Build, context: Path) -> Path | None:
 
 def check_dockerfiles(parsed: Manifest) -> None:
     """Raise `ManifestError` if a build that is not pinned has no context or no Dockerfile."""
-    for name, build in _unpinned_builds(parsed).items():
+    for name, build in unpinned_builds(parsed).items():
         try:
             find_dockerfile(build, Path(parsed.file).parent / build.context)
         except (ImageError, OSError) as error:
             raise manifest.image_error(parsed, name, f"cannot build: {error}") from error
-
-
-def check_confined(parsed: Manifest) -> None:
-    """Raise `ManifestError` if a build that is not pinned reads outside the manifest's folder."""
-    folder = real_path(Path(parsed.file).parent)
-    for name, build in _unpinned_builds(parsed).items():
-        context = folder / build.context
-        dockerfiles = [context / each for each in ((build.file,) if build.file else DOCKERFILES)]
-        paths = [context, *dockerfiles, *(context / each for each in IGNORE_FILES)]
-        paths += (Path(f"{file}{each}") for file in dockerfiles for each in IGNORE_FILES)
-        paths += (secret_path(each, folder) for each in build.secrets if each.file)
-        # A builder may remove `..` from a path before or after it follows symbolic links.
-        paths += [Path(os.path.normpath(each)) for each in paths]
-        for path in map(real_path, paths):
-            if not path.is_relative_to(folder):
-                problem = f"cannot build from {path}: it is outside {folder}"
-                raise manifest.image_error(parsed, name, f"{problem}; {OUTSIDE_ADVICE}")
-        if Path(build.file).name.endswith(".in"):
-            problem = f"cannot build {build.file}: Podman lets it include files from any folder"
-            raise manifest.image_error(parsed, name, f"{problem}; {OUTSIDE_ADVICE}")
 
 
 def check_excluded(
@@ -94,5 +73,6 @@ def ignore_files(context: Path, dockerfile: Path, engine_kind: str) -> list[Path
     return [default, *existing] if engine_kind == "docker" or not existing else existing
 
 
-def _unpinned_builds(parsed: Manifest) -> dict[str, Build]:
+def unpinned_builds(parsed: Manifest) -> dict[str, Build]:
+    """Return the builds that have to run, by the name of their image."""
     return {e.image: e.build for e in parsed.workloads if e.build and not e.pinned_build}

@@ -55,6 +55,26 @@ def test_key_is_not_substituted_under_any_name(folder, monkeypatch, use, variabl
     assert KEY not in sent(folder)
 
 
+@pytest.mark.parametrize(
+    "use",
+    [
+        *USES,
+        "    env_file: bare.env",
+        "  built: {build: {secrets: [s]}}\nsecrets: {s: {environment: NAME}}",
+    ],
+)
+def test_a_variable_of_the_pipeline_is_named_in_a_warning(folder, monkeypatch, use):
+    def warnings():
+        return [each for each in read_manifest_folder(folder).warnings if "warning:" in each]
+
+    use_variable(folder, use, "CLOUD")
+    (folder / "bare.env").write_text("CLOUD")
+    (folder / ".env").write_text("CLOUD=committed")
+    assert warnings() == []
+    monkeypatch.setenv("CLOUD", "hunter2")
+    assert [("CLOUD" in each, "hunter2" in each) for each in warnings()] == [(True, False)]
+
+
 def test_use_of_the_key_is_an_error(folder, monkeypatch):
     monkeypatch.setenv("EDGE_OPERATOR_KEY", KEY)
     use_variable(folder, USES[0], "EDGE_OPERATOR_KEY")
