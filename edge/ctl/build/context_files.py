@@ -31,8 +31,10 @@ def readable_paths(context: Path, dockerfile: Path, text: str, engine_kind: str)
     for parent, folders, names in os.walk(root):
         subfolders = set(folders)
         folders.clear()
-        for path in (Path(parent, each) for each in sorted((*subfolders, *names))):
-            name = str(path.relative_to(root))
+        folder = Path(parent)
+        prefix = "" if folder == root else f"{folder.relative_to(root)}/"
+        for path in (folder / each for each in sorted((*subfolders, *names))):
+            name = prefix + path.name
             is_folder = path.name in subfolders
             if (
                 not all(each.ignores(name) for each in rules)
