@@ -152,7 +152,7 @@ class SecretEligibility(Struct, kw_only=True):
         nodes = tuple(replace(e, reporting=True) for e in self.placement.nodes if e.name in allowed)
         ideal = recipients.choose_recipients(deployment, name, replace(self.placement, nodes=nodes))
         chosen = {device.name for device in self.devices_receiving_secret(deployment, name)}
-        return set(ideal) - chosen if len(ideal) > len(chosen) else set()
+        return set[str](ideal) - chosen if len(ideal) > len(chosen) else set()
 
     def _chosen(
         self, deployment: Deployment, name: str, eligible: Iterable[EnrolledDevice]
