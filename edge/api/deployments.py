@@ -160,6 +160,7 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     unavailable: Annotated[Counter, doc("replicas that are down")] = 0
     allowed: Annotated[Counter, doc("how many replicas may be down at once during the rollout")] = 0
     control: ControlRow | None = None
+    began_healthy: Annotated[bool, doc("all online replicas worked when it began")] = False
     stranded: Annotated[
         tuple[str, ...],
         doc(

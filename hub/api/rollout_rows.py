@@ -114,6 +114,7 @@ def _rollout_row(
         unavailable=step.unavailable,
         allowed=step.allowed,
         control=control,
+        began_healthy=step.memory.began_healthy,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
         units=tuple(_replica_row(each, step) for each in replicas),
     )

@@ -277,7 +277,9 @@ def _update_groups(
     A group may exceed the disruption budget; it is then updated when no other replica is.
     """
     groups: dict[str, list[RolloutReplica]] = {}
-    for unit in sorted(candidates, key=lambda each: _order(scope, each)):
+    # One site's new setting does not queue behind all the devices that it leaves unchanged.
+    first = {unit.node for unit in scope.units if unit.has_new_values}
+    for unit in sorted(candidates, key=lambda each: (each.node not in first, _order(scope, each))):
         place = colocation.colocation_group_key(unit.slot) if scope.together else unit.slot
         groups.setdefault(place, []).append(unit)
     yield from groups.values()

@@ -42,9 +42,12 @@ def initial_progress(scope: RolloutScope, now: float) -> RolloutProgress:
         and not (unit.proved or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
+    existing = [unit for unit in scope.units if unit.online and (unit.running or unit.assigned)]
+    are_stable = all(_is_healthy_on_old(scope, e) and not e.has_restarted for e in existing)
     return RolloutProgress(
         since=now,
         progress_at=now,
+        began_healthy=bool(existing) and are_stable and not scope.has_pinned,
         failing=tuple(sorted(failing)),
         harmless=_late_failures(scope),
         unseen=tuple(unseen),

@@ -36,6 +36,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     node: str
     site: str = ""
     wave: int = 0
+    has_new_values: bool = False
+    """Whether the revision changes what its placeholders stand for on its device."""
     has_moved: bool = False
     """Whether it has come to its device by a failover or a move."""
     reports_for: str = ""
@@ -54,6 +56,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """The revision that the hub last assigned to the replica on this device, or 0 for none."""
     state: str = ""
     healthy: bool = False
+    has_restarted: bool = False
     is_failing: bool = False
     """Whether the replica was started but does not stay healthy."""
     is_broken: bool = False
@@ -188,6 +191,8 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     """Whether the cause of that pause is that the wave has no replica to test."""
     accused: tuple[str, ...] = ()
     """The replicas whose failure made the hub pause the rollout."""
+    began_healthy: bool = False
+    """Whether all online replicas were healthy at the start, and not just between two crashes."""
     failing: tuple[str, ...] = ()
     """Replicas that also failed on the previous revision."""
     unseen: tuple[str, ...] = ()

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import substitution
 from edge.conditions import FAILING_STATES, is_broken_service, unverified_code
 from edge.documents import Control, Deployment, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
@@ -209,11 +210,13 @@ def _unit(
         node=name,
         site=device.site,
         wave=wave,
+        has_new_values=_has_new_values(spec, workload_of(slot), device),
         has_moved=source == name and place is not None and place.term > 1 and "@" not in slot,
         running=running,
         assigned=assigned,
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
+        has_restarted=status is not None and status.restarts > 0,
         is_failing=status is not None and is_replica_failing(status),
         is_broken=status is not None and is_broken_service(status),
         is_switching=status is not None and _is_switching(status),
@@ -228,6 +231,14 @@ def _unit(
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+
+
+def _has_new_values(spec: RolloutSpec, workload: str, device: DeviceStatus) -> bool:
+    new = spec.newest.workloads_by_name[workload]
+    old = spec.previous.workloads_by_name.get(workload) if spec.previous else None
+    if old is None or not new.value_tables:
+        return False
+    return substitution.device_values(old, device) != substitution.device_values(new, device)
 
 
 def _with_replaced(

@@ -244,8 +244,7 @@ def submit_changes(fleet: Fleet, change: ChangeSet, timeout: float | None) -> Co
         documents.append(next_voter_list_document(fleet, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
-        if draft.plan.is_new_version:
-            documents.append(draft.deployment)
+        documents += submission.revision_documents(fleet, draft)
     # These go last, so that no rejected document leaves an address changed but unconfirmed.
     networks = address_changes.new_documents(change.addresses)
     _submit_and_report(fleet, (*documents, *change.deletions, *networks))

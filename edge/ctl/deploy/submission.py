@@ -5,10 +5,11 @@ from collections.abc import Collection, Iterable
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
-from edge.documents import Deployment, Document, Node
+from edge.documents import Control, Deployment, Document, Node
 from edge.text_utils import join_truncated
 from edge.trust import grants, release_rules
 
@@ -64,13 +65,43 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
         upload.warn_about_missing_images(fleet, workloads)
 
 
+def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
+    """Return the new revision, if any, and the command that skips its unchanged first waves.
+
+    The hub stops at the first refusal, so the command cannot apply to a rival's revision.
+    """
+    new = draft.deployment
+    if not draft.plan.is_new_version:
+        return []
+    if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
+        return [new]
+    names = {name for each in draft.plan.changes for name in (each.node, each.before)}
+    hosts = (each for each in draft.impact_input.nodes.values() if each.name in names)
+    count = unchanged_waves.count_unchanged_waves(draft.running, new, hosts)
+    if not count:
+        return [new]
+    fleet.ui.print_message(f"{new.name}: starts at wave {count + 1}; no earlier wave has a change")
+    stream = f"control/{new.name}"
+    fleet.snapshot.documents(stream, warn=False)
+    command = Control(
+        fleet=new.fleet,
+        name=new.name,
+        version=fleet.store.next_document_version(stream),
+        target=new.version,
+        action="resume",
+        issued_at=fleet.now(),
+        wave=count,
+        scope=new.scope,
+    )
+    return [new, command]
+
+
 def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:
     """Sign the documents of a prepared deploy, and send them to the hub in one request."""
     upload_images(fleet, draft)
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
-    if draft.plan.is_new_version:
-        documents.append(deployment)
+    documents += revision_documents(fleet, draft)
     submit_without_duplicates(fleet, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     fleet.ui.print_message(f"{deployment.name}: revision {deployment.version} {state}")

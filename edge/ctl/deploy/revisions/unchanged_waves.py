@@ -1,0 +1,40 @@
+"""Finds the first waves of a rollout in which a revision changes nothing.
+
+A signed rollout command skips them. The waves themselves stay as written, because releases and
+undos inherit them. The hub gives the change a canary (`hub.rollouts.workload_canaries`).
+"""
+
+from collections.abc import Iterable
+
+from edge import substitution
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.placement import NodeView, filters
+from edge.rollout.waves import finder
+
+
+def count_unchanged_waves(old: Deployment, new: Deployment, hosts: Iterable[NodeView]) -> int:
+    """Return how many waves come before the first of ``hosts`` that the update can affect.
+
+    Every workload that a device may run counts, so that no placement can hide a change.
+    """
+    if new.rollout is None or new.fallback != old.version:
+        return 0
+    if (old.together, old.scope) != (new.together, new.scope) or old.workloads == new.workloads:
+        return 0
+    wave_of = finder(new.name, new.rollout)
+    in_order = sorted(hosts, key=lambda each: wave_of(each.name, each.site))
+    for device in in_order:
+        if _workloads_on(device, old) != _workloads_on(device, new):
+            wave = wave_of(device.name, device.site)
+            # An empty wave does not show that the change is limited to some devices.
+            return wave if wave > wave_of(in_order[0].name, in_order[0].site) else 0
+    return 0
+
+
+def _workloads_on(device: NodeView, revision: Deployment) -> dict[str, Workload]:
+    return {
+        each.name: substitution.workload_on_device(each, device)
+        for each in revision.workloads
+        if filters.eligible(each, site=device.site, labels=device.labels) is None
+    }
