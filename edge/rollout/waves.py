@@ -58,8 +58,8 @@ def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
 
 
 def is_pair(wave: Wave) -> bool:
-    """Return whether a wave names two devices, so that the report of either opens the next one."""
-    return len(wave.nodes) == 2 and not wave.sites  # noqa: PLR2004 - a pair
+    """Return whether a wave has two separate canaries, either of which opens the next wave."""
+    return len(wave.nodes) == 2 and len(wave.sites) != 1  # noqa: PLR2004 - a pair
 
 
 def spread_key(rollout: Rollout, node: str, site: str) -> str:

@@ -43,12 +43,13 @@ def test_deploy_warns_of_an_empty_first_wave(world, first, is_empty) -> None:
     assert any(each.text.startswith("warning: wave 1") for each in world.trace.lines) == is_empty
 
 
-def deploy_with_key(world, web) -> None:
+def deploy_with_key(world, web, **settings) -> None:
     now = world.hub.now
     keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
     keys = replace(keys, fleet=sim_fleet.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
     assert not world.hub.submit(documents.sign(keys, sim_fleet.signing_key("root")))
-    assert deploy(world, {"web": web | {"deploy_keys": ["ci"]}}, rollout=PARALLEL) == ExitCode.OK
+    workloads = {"web": web | {"deploy_keys": ["ci"]}}
+    assert deploy(world, workloads, rollout=PARALLEL | settings) == ExitCode.OK
 
 
 def release(world) -> int:
@@ -70,8 +71,24 @@ def test_release_finishes_while_a_canary_is_dead(world, index) -> None:
     assert running(world, "web") == [2, 2]
 
 
-def test_broken_release_does_not_reach_the_spare_canary(world) -> None:
-    deploy_with_key(world, EVERYWHERE)
+OTHER_WAVES = [
+    ({"a": 3}, {"waves": ["1", "10%", "100%"]}),
+    ({"a": 3}, {"waves": ["1", "3", "100%"]}),
+    ({"a": 1, "b": 1, "c": 1}, {"waves_by": "site"}),
+]
+
+
+@pytest.mark.parametrize(("world", "settings"), OTHER_WAVES, indirect=["world"])
+def test_longer_rollouts_and_sites_have_a_spare_canary_too(world, settings) -> None:
+    deploy_with_key(world, EVERYWHERE, **settings)
+    canary_of(world).cut_power()
+    assert release(world.run_for(150)) == ExitCode.OK
+    assert running(world, "web") == [2, 2]
+
+
+@pytest.mark.parametrize(("world", "settings"), [({"a": 3}, {}), *OTHER_WAVES], indirect=["world"])
+def test_broken_release_does_not_reach_the_spare_canary(world, settings) -> None:
+    deploy_with_key(world, EVERYWHERE, **settings)
     for device in world.nodes.values():
         device.containers.find_fault = lambda run: "crash" if run.version == 2 else ""
     assert release(world) == ExitCode.ROLLOUT_FAILED

@@ -93,26 +93,47 @@ def with_rollout_settings(
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
     rollout = replace(draft.template, waves=tuple(waves.waves))
-    if draft.waves[0].count == 1 and any(each.deploy_keys for each in deployment.workloads):
-        rollout = _with_spare_canary(deployment.name, rollout, fleet)
+    if draft.waves[0].count == 1:
+        rollout = _with_spare_canary(deployment, rollout, fleet)
     return replace(deployment, rollout=rollout, fallback=fallback if has_replicas else 0)
 
 
-def _with_spare_canary(name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]) -> Rollout:
+def _with_spare_canary(
+    deployment: Deployment, rollout: Rollout, fleet: Sequence[RolloutDevice]
+) -> Rollout:
     """Add a device with the canary's workloads to its wave, as a release cannot change the waves.
 
-    The last wave must keep a device, or nothing would wait for a canary. With more than two waves,
-    the spare would overtake those in between.
+    The spare is next in line, so it overtakes no wave. A named wave keeps a device, and so do the
+    later waves together. A canary site needs a spare only if it has a single device.
     """
-    first, *later = rollout.waves
-    canary = next((each for each in fleet if first.nodes == (each.name,)), None)
-    wave_of = finder(name, rollout)
-    last = [each for each in rank_canaries(name, fleet) if wave_of(each.name) == len(later)]
-    if canary is None or first.sites or len(later) != 1 or len(last) <= 1:
+    waves = list(rollout.waves)
+    canary = next((each for each in fleet if waves[0].nodes == (each.name,)), None)
+    if canary is None or not any(each.deploy_keys for each in deployment.workloads):
         return rollout
-    spares = [each.name for each in last if each.workloads >= canary.workloads]
-    pair = replace(first, nodes=tuple(sorted((canary.name, *spares[:1]))))
-    return replace(rollout, waves=(pair, *later))
+    wave_of = finder(deployment.name, rollout)
+    later = [e for e in rank_canaries(deployment.name, fleet) if wave_of(e.name, e.site)]
+    index = min((wave_of(each.name, each.site) for each in later), default=0)
+    source = waves[index]
+    sizes = Counter(each.site for each in fleet)
+    candidates = (
+        each
+        for each in later
+        if wave_of(each.name, each.site) == index and each.workloads >= canary.workloads
+        if not waves[0].sites or sizes[each.site] == 1
+    )
+    spare = next(candidates, None)
+    if spare is None or len(later) == 1 or source.nodes == (spare.name,):
+        return rollout
+    waves[0] = Wave(
+        nodes=tuple(sorted((canary.name, spare.name))),
+        sites=tuple(sorted((canary.site, spare.site))) if waves[0].sites else (),
+    )
+    waves[index] = replace(
+        source,
+        nodes=tuple(each for each in source.nodes if each != spare.name),
+        sites=tuple(each for each in source.sites if each != spare.site),
+    )
+    return replace(rollout, waves=tuple(waves))
 
 
 def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
@@ -129,7 +150,10 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
     for text in rollout.written_waves:
         if builder.add(parse_wave(text)):
             builder.add(WaveDraft(count=len(builder.named) + 1))
-    return replace(deployment, rollout=replace(rollout, waves=tuple(builder.waves)))
+    rollout = replace(rollout, waves=tuple(builder.waves))
+    if parse_wave(rollout.written_waves[0]).count == 1:
+        rollout = _with_spare_canary(deployment, rollout, fleet)
+    return replace(deployment, rollout=rollout)
 
 
 def rollback_target(
