@@ -88,7 +88,10 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
     if reason := "it keeps restarting" if first.healthy else first.reason:
         cause += f": {reason}"
     site = first.site if all(row.site == first.site for row in wanted) else ""
-    is_new = all(is_starting_first(e, rows.now) or _awaits_first_start(rows, e) for e in wanted)
+    is_new = all(
+        is_starting_first(e, rows.now) or _awaits_first_start(rows, e) or _starts_slowly(rows, e)
+        for e in wanted
+    )
     may_run = any(rows.may_be_running(e) and not recovery.is_original_lost(rows, e) for e in wanted)
     yield Problem(
         Kind.WORKLOAD_STARTING if is_new else Kind.WORKLOAD_DOWN,
@@ -135,6 +138,34 @@ def _awaits_first_start(rows: FleetRows, row: ReplicaRow) -> bool:
         return False
     age = rows.now - rows.ledger.deployments[row.deployment].issued_at
     return abs(age) < FIRST_DEPLOY_MAX or any(is_starting_first(e, rows.now) for e in needed)
+
+
+def _starts_slowly(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a replica is down only for its own or a dependency's ``start_period``."""
+    is_pending = row.state == "starting" or conditions.find(row, conditions.HOLD, "needs")
+    if row.restarts or not is_pending:
+        return False
+    for replica, period in _start_periods(rows, row):
+        # A dependency that has just become healthy leaves the replica the usual time to start.
+        limit = FIRST_START_MAX + (0.0 if replica.healthy else period)
+        is_up = replica.healthy or replica.state == "starting"
+        if is_up and not replica.restarts and rows.now - replica.since <= limit:
+            return True
+    return False
+
+
+def total_start_period(rows: FleetRows, row: ReplicaRow) -> float:
+    """Return the seconds that a replica and its dependencies may take to start in turn."""
+    periods = {each.full_workload_name: period for each, period in _start_periods(rows, row)}
+    return sum(periods.values())
+
+
+def _start_periods(rows: FleetRows, row: ReplicaRow) -> Iterator[tuple[ReplicaRow, float]]:
+    needed = (each for group in recovery.needed_replicas(rows, row) for each in group)
+    for replica in (row, *needed):
+        spec = rows.ledger.deployments[replica.deployment].workloads_by_name.get(replica.workload)
+        if spec and spec.health and spec.health.start_period:
+            yield replica, spec.health.start_period
 
 
 def is_starting_first(row: ReplicaRow, now: float) -> bool:

@@ -110,7 +110,7 @@ class Kind(Enum):
     NO_MATCHING_DEVICE = _Names("workloads", "workload-down")
     WORKLOAD_DOWN = _Names("workloads", "workload-down")
     WORKLOAD_STARTING = _Names("workloads", "workload-down")
-    """A new deployment is still pulling its image, or has only just got it."""
+    """A new deployment pulls its image or has just got it, or a ``start_period`` is running."""
     JOB_FAILED = _Names("jobs", "job-failed")
     JOB_MISSED = _Names("jobs", "job-missed")
     FUNCTION_RUN_FAILED = _Names("jobs")

@@ -115,6 +115,8 @@ def _delay(problem: Problem, rows: FleetRows) -> float:
     delay = DELAYS.get(problem.kind, 0.0)
     if problem.kind is Kind.VOLUME_LEFT_BEHIND and problem.code == "replicated":
         return MINUTE  # a device that returns after a failover first has to set its data aside
+    if problem.kind is Kind.WORKLOAD_STARTING:
+        return delay + max(deployments.total_start_period(rows, row) for row in problem.replicas)
     if problem.kind is Kind.UPGRADE_WAITING:
         workloads = (w for each in rows.ledger.deployments.values() for w in each.workloads)
         return delay + max((each.busy.at_most for each in workloads if each.busy), default=0.0)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from edge import conditions, health
 from edge.api.nodes import DataStatusRow, ReplicaRow
 from edge.ctl.fleet import overview
+from edge.model import Health
 from edge.model.replication import Replicate
 from edge.upgrades.releases import REBOOTING_FEATURE
 from hub.alerts import detection, lifecycle, loop
@@ -24,11 +25,13 @@ def data(role, **changes):
 class Site:
     """The database is on n1, its copy on n2, and a service that needs it on n3."""
 
-    def __init__(self, failover="strict", failover_after=60):
+    def __init__(self, failover="strict", failover_after=60, **settings):
         fleet = Fleet()
         voters = builders.signed(builders.voters(*fleet.devices.values()))
         fleet.state.add_document(builders.trust.judge(voters, fleet.state.ledger, builders.NOW))
-        db = database(failover=failover, replicate=Replicate(failover_after=failover_after))
+        db = database(
+            failover=failover, replicate=Replicate(failover_after=failover_after), **settings
+        )
         fleet.deploy(db, builders.workload("web", failover="available", site_needs=("db",)))
         self.rows = api_rows(fleet.state, replicas=(), unplaced={})
         self.state = lifecycle.AlertState()
@@ -138,6 +141,35 @@ def test_a_crash_ends_the_grace_period():
     site.run(30)
     site.replica("db", "n2", "backing-off")
     assert site.run(40)
+
+
+def start_slowly(period, **changes):
+    site = Site(health=Health(tcp=":80", start_period=period))
+    hold = conditions.create(conditions.HOLD, "needs")
+    site.replica("db", "n1", "starting", since=site.rows.now, **changes)
+    site.replica("web", "n3", "waiting", conditions=(hold,))
+    return site
+
+
+@pytest.mark.parametrize("period", [180, 900])
+def test_an_outage_is_critical_only_after_the_start_period(period):
+    site = start_slowly(period, term=1)
+    assert not site.run(period, "workload-down")
+    assert site.run(80, "workload-down")
+
+
+def test_a_dependant_has_time_to_start_after_a_start_period():
+    site = start_slowly(180)
+    site.run(170)
+    site.replica("db", "n1", since=site.rows.now)
+    site.replica("web", "n3", "starting")
+    site.run(20)
+    assert "workload-down" not in {each.kind for each in site.state.alerts.open}
+    assert site.run(60)
+
+
+def test_a_start_period_does_not_hide_a_crash():
+    assert start_slowly(180, restarts=1).run(70)
 
 
 def test_a_slow_start_without_a_failure_has_no_grace_period():

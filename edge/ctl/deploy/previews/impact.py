@@ -139,8 +139,20 @@ def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
             *_fresh_volumes(staged, inputs),
             *_unmounted_volumes(staged, inputs),
             *_empty_first_wave(staged, inputs),
+            *_short_deadline(inputs.after),
         ),
     )
+
+
+def _short_deadline(deployment: Deployment) -> Iterator[str]:
+    rollout = deployment.rollout
+    for each in deployment.workloads:
+        if rollout and each.health and each.health.start_period > rollout.progress_deadline:
+            deadline = units.format_exact_duration(rollout.progress_deadline)
+            yield (
+                f"{each.name}: an update fails after {deadline}, before its `start_period` ends;"
+                " raise `progress_deadline`"
+            )
 
 
 def _empty_first_wave(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
