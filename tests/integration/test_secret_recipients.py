@@ -161,7 +161,9 @@ def test_token_of_a_removed_operator_is_void(shop):
     join = anna.edgectl(*words).stdout
     shop.stage.join("n2", join)
     done = shop.ec("operator", "remove", "anna")
-    assert "used by n2: edgectl token revoke v-" in done.stderr
+    assert "n2" in done.stderr
+    assert "token revoke v-" not in done.stderr
+    assert done.stderr.split("edgectl ")[1].startswith("operator countersign anna")
     with pytest.raises(RequestError, match="signer is no longer authorised"):
         fake_devices.FakeDevice("late", join).enrol()
     (void,) = [row for row in shop.rows("token", "list") if row["state"] == "void"]

@@ -136,10 +136,10 @@ def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: fl
     signed = _find_leftovers(fleet, old_key) if old_key != entry.key else None
     _publish(fleet, document, signer)
     if signed is not None:
-        for line in signed.lines():
-            terminal.print_message(f"warning: the replaced key signed {line}")
         _renew_revocation_list(fleet)
         _warn_of_lapsed_documents(fleet, entry.name)
+        for line in signed.lines():
+            terminal.print_message(f"warning: the replaced key signed {line}")
 
 
 def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
@@ -230,13 +230,12 @@ def remove(
             if fleet.trusted_keys.hubs and (revoke_tokens or delete_deployments):
                 raise CommandExit(ExitCode.FAILURE, NO_KEY_FOR_CLEANUP_ERROR)
             return
-        for line in certificates:
-            terminal.print_message(f"  {line}")
-        for line in signed.lines():
-            terminal.print_message(f"  it signed {line}")
-        _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
+        signed = _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
         _renew_revocation_list(fleet)
         _warn_of_lapsed_documents(fleet, name)
+        for line in (*certificates, *(f"{name} signed {each}" for each in signed.lines())):
+            terminal.print_message(f"  {line}")
+        _offer_undo(fleet, signed)
 
 
 def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
@@ -245,8 +244,6 @@ def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
     except EdgeError as error:  # the key is removed all the same
         terminal.print_message(f"warning: cannot list what else {former} signed: {error}")
         return
-    for step in review.manual_steps(former, fleet.now()):
-        terminal.print_message(f"warning: new machines reject {step}")
     lapsed = sorted(succession.lapsed_documents(review.ledger, fleet.now()))
     missed = review.missed_deletions.items()
     for problem in (
@@ -254,6 +251,8 @@ def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
         *(signers.missed_deletion_problem(name, devices) for name, devices in missed),
     ):
         terminal.print_message(f"warning: {problem.summary}; run `{problem.advice}`")
+    for step in review.manual_steps(former, fleet.now()):
+        terminal.print_message(f"warning: new machines reject {step}")
 
 
 def _renew_revocation_list(fleet: Fleet) -> None:
@@ -310,20 +309,30 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
 
 def _undo(
     fleet: Fleet, signed: RemovedOperatorResources, *, tokens: bool, deployments: bool
-) -> None:
-    """Revoke a removed operator's join tokens and delete the operator's deployments.
-
-    Each step runs only if its flag is set or the user confirms it.
-    """
-    devices = pluralise(sum(map(len, signed.tokens.values())), "device")
-    question = f"Revoke the operator's join tokens, and the {devices} that joined with them?"
-    if signed.tokens and (tokens or _confirm(question)):
+) -> RemovedOperatorResources:
+    """Revoke a removed operator's join tokens, or delete the deployments; return what is left."""
+    if signed.tokens and tokens:
+        devices = {name for names in signed.tokens.values() for name in names}
         fleet.submit(build_next_revocation_list(fleet, vouchers=tuple(signed.tokens)))
-        terminal.print_message(f"revoked {', '.join(signed.tokens)} and {devices}")
-    question = f"Delete {', '.join(signed.deployments)}?"
-    if signed.deployments and (deployments or _confirm(question)):
+        count = pluralise(len(devices), "device")
+        terminal.print_message(f"revoked {', '.join(signed.tokens)} and {count}")
+        approvals = tuple(each for each in signed.approvals if each not in devices)
+        signed = msgspec.structs.replace(signed, tokens={}, approvals=approvals)
+    if signed.deployments and deployments:
         fleet.submit(*map(fleet.build_deployment_tombstone, signed.deployments))
         terminal.print_message(f"deleted {', '.join(signed.deployments)}")
+        signed = msgspec.structs.replace(signed, deployments=())
+    return signed
+
+
+def _offer_undo(fleet: Fleet, signed: RemovedOperatorResources) -> None:
+    devices = pluralise(sum(map(len, signed.tokens.values())), "device")
+    question = f"Only if the key was misused: revoke these tokens and their {devices} for good?"
+    if signed.tokens and _confirm(question):
+        _undo(fleet, signed, tokens=True, deployments=False)
+    question = f"Only if the key was misused: stop and delete {', '.join(signed.deployments)}?"
+    if signed.deployments and _confirm(question):
+        _undo(fleet, signed, tokens=False, deployments=True)
 
 
 def _confirm(question: str) -> bool:

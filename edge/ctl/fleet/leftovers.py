@@ -15,6 +15,7 @@ from edge import documents, envelope, trust
 from edge.api.access import CertificateRow
 from edge.documents import Deployment
 from edge.errors import WireError
+from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority, grants
 from edge.trust.approvals import known_approvals
 
@@ -29,21 +30,19 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        """Describe each token, approval and deployment, with the command that removes it."""
-        tokens = (
-            f"token {token}, used by {', '.join(names) or 'no device'}: "
-            f"edgectl token revoke {token}"
-            for token, names in self.tokens.items()
-        )
-        approvals = (
-            f"the approval of {name}: the device needs a new approval before its next secret"
-            for name in self.approvals
-        )
-        deployments = (
-            f"the newest revision of {name}: redeploy it, or edgectl delete {name}"
-            for name in self.deployments
-        )
-        return (*tokens, *approvals, *deployments)
+        """Describe the resources, without a ready command that would take devices down."""
+        tokens = (f"{k} ({join_truncated(v) or 'unused'})" for k, v in self.tokens.items())
+        lines = []
+        if names := join_truncated(self.deployments):
+            lines.append(f"the newest revision of {names}, which keeps running until you deploy")
+        if names := join_truncated(self.approvals):
+            lines.append(f"the approval of {names}, which no longer counts for new secrets")
+        if names := ", ".join(tokens):
+            lines.append(
+                f"join tokens {names}; their devices stay in the fleet. If you do not recognise"
+                " them, `edgectl token revoke ID` revokes a token with all of its devices"
+            )
+        return tuple(lines)
 
 
 def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorResources:
