@@ -8,6 +8,7 @@ from msgspec import Struct
 from edge import health
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
+from edge.ctl import root_causes
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.health import FleetRows, Problem, addresses, expiry
@@ -39,10 +40,11 @@ class LocalState(Struct, frozen=True, kw_only=True):
 
 
 def run_checks(
-    rows: FleetRows, alerts: Iterable[AlertRow], local: LocalState
+    rows: FleetRows, alerts: Iterable[AlertRow], local: LocalState, *, is_brief: bool = False
 ) -> tuple[Finding, ...]:
     """Return all findings, with the fleet's problems in the order in which to fix them."""
     problems = [each for each in health.find_problems(rows) if each.severity != "uncertain"]
+    listed = root_causes.fold_symptoms(rows, problems) if is_brief else problems
     own_key = expiry.operator_subject(local.operator)  # the first finding covers it
     return (
         _key(local),
@@ -50,7 +52,7 @@ def run_checks(
         *_certificate(local),
         *_passed_checks(rows, problems),
         *_documents(local),
-        *_list_problems(each for each in problems if each.subject != own_key),
+        *_list_problems(each for each in listed if each.subject != own_key),
         *_next_deploys(local),
         *local.placement,
         *_alerts(health.other_alerts(alerts, problems)),

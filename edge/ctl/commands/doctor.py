@@ -30,13 +30,15 @@ from edge.text_utils import pluralise, quoted_command
 @global_options
 def doctor(opts: GlobalOptions, *, broker: bool) -> None:
     """Check the fleet for problems and suggest fixes. Exits with 1 on a problem."""
-    results = diagnose(opts, with_broker=broker)
+    results = diagnose(opts, with_broker=broker, is_brief=not (opts.is_json or opts.is_wide))
     opts.print_result(results, findings.format_findings(results))
     if count := findings.count_problems(results):
         raise CommandExit(ExitCode.FAILURE, f"doctor found {pluralise(count, 'problem')}")
 
 
-def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding, ...]:
+def diagnose(
+    opts: GlobalOptions, *, with_broker: bool = False, is_brief: bool = False
+) -> tuple[Finding, ...]:
     """Run the checks, stopping early if the context or the hub is unusable."""
     try:
         fleet = open_fleet(opts.context)
@@ -53,7 +55,8 @@ def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding
             return (context_ok, findings.problem_finding("hub", str(error), _advice(error)))
         hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
         broker = _test_broker(fleet) if with_broker else ()
-        return (context_ok, hub, *diagnostics.run_checks(rows, alerts, local), *broker)
+        results = diagnostics.run_checks(rows, alerts, local, is_brief=is_brief)
+        return (context_ok, hub, *results, *broker)
 
 
 def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:
