@@ -102,6 +102,9 @@ def replicas_using_values(
 def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Iterator[str]:
     """Yield a line for each workload on what a new value does to its replicas, ``users``."""
     users = tuple(users)
+    if offline := join_truncated(label(each) for each in users if each.state == "unknown"):
+        yield f"offline replicas get the new value on reconnecting: {offline}"
+    users = tuple(each for each in users if each.state != "unknown")
     is_staged = rules.is_staged(deployment)
     for name, workload in rules.services_with_secrets(deployment).items():
         if not (replicas := [label(each) for each in users if each.workload == name]):

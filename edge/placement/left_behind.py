@@ -20,7 +20,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     slot: Slot
     runs_on: NodeName
     is_duplicate: bool = False
-    """Whether it is known that a temporary duplicate created it, while the replica stayed."""
+    """Whether it is known that a standby created it while ``runs_on`` was off or cut off."""
     is_replicated: bool = False
 
     @property
@@ -33,8 +33,8 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         """Return a sentence about the left-behind volume, for alerts and `edgectl doctor`."""
         if self.is_duplicate:
             return (
-                f"a temporary duplicate of {self.slot} wrote volume {self.name} while"
-                f" {self.runs_on} was unreachable; the replica has kept its own volume there"
+                f"{self.slot} wrote to a new volume {self.name} while {self.runs_on} was"
+                " unreachable; it is back on its own volume, which lacks those writes"
             )
         if self.is_replicated:
             return f"volume {self.name} may have writes that {self.slot} lacks on {self.runs_on}"
@@ -47,7 +47,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     def reason(self) -> str:
         """Return in a few words why the volume exists."""
         if self.is_duplicate:
-            return "written by a temporary duplicate"
+            return f"written while {self.runs_on} was unreachable"
         return f"its replica now runs on {self.runs_on}"
 
     @property
@@ -55,7 +55,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         """Return what moving the replica to this volume would leave behind."""
         loss = f"reattaching leaves behind everything that {self.slot} wrote on {self.runs_on}"
         if self.is_duplicate:
-            return f"{self.name} has only what a temporary duplicate wrote; {loss}"
+            return f"{self.name} has only what was {self.reason}; {loss}"
         return f"{loss}, which may be newer"
 
     @property
@@ -63,7 +63,7 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         """Return the operator's options, with what they leave behind."""
         remove = f"`edgectl volumes remove {self.name}`"
         if self.is_duplicate:
-            return f"inspect the duplicate's writes, and if you do not need them, run {remove}"
+            return f"inspect those writes, and if you do not need them, run {remove}"
         if self.is_replicated:
             return replicated.version_advice(self.name)
         unneeded = f"if you have copied the data or do not need it, run {remove}"

@@ -201,7 +201,9 @@ class StandbySchedule(Struct):
             if state.problem != NO_VOLUMES or not inputs.local.is_assigned
             if state.failures > 1 or state.problem == UNREACHABLE or NO_POINT in state.problem
         ]
-        if len(standbys) < count and inputs.has_met_peers:
+        # The standbys of a new original are chosen only after its first report.
+        usable = inputs.reachable.intersection(inputs.receivers).difference(self.states)
+        if len(usable.union(standbys)) < count and inputs.has_met_peers:
             others = dict.fromkeys(set(inputs.receivers) - inputs.reachable, UNREACHABLE)
             why = describe_refusals(inputs, {**others, **inputs.refusals})
             problems.append(f"its data has {len(standbys)} of {count} copies: {why}")

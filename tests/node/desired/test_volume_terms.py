@@ -52,3 +52,10 @@ def test_a_duplicates_volume_is_not_reattached(tmp_path, running, left, is_dupli
     (volume,) = find_left_behind_volumes(NOTES, nodes, {DB: "n1"})
     assert ("reattach" not in volume.command) == is_duplicate
     assert is_duplicate or volume.reattach_warning in volume.remedies
+
+
+def test_a_standby_is_not_called_a_duplicate_as_the_owner_may_have_been_off(tmp_path):
+    nodes = [device(tmp_path, "n1", [1, 3]), device(tmp_path, "n2", [2, 0])]
+    (volume,) = find_left_behind_volumes(NOTES, nodes, {DB: "n1"})
+    texts = (volume.summary, volume.reason, volume.remedies, volume.reattach_warning)
+    assert not any("duplicate" in each for each in texts)

@@ -4,7 +4,8 @@ Placement is predicted with the hub's own scheduler, as if all secrets were deli
 encrypted secrets are signed here.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -20,10 +21,11 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus, Snapshot
 from edge.ctl.hub import paths
-from edge.ctl.rollout import old_revisions
+from edge.ctl.rollout import current_revision, old_revisions
 from edge.ctl.secrets import distribution, handover
 from edge.ctl.secrets.distribution import SecretChanges
 from edge.documents import Deployment
+from edge.errors import RequestError, TrustError
 from edge.model import Workload
 from edge.names import NodeName, Slot
 from edge.placement import NodeView, Placement, replica_counts
@@ -78,9 +80,8 @@ def _schedule(
     fleet: Fleet, request: DeployRequest, deployment: Deployment, sealed: SecretChanges
 ) -> PlannedRevision:
     rows = request.expected_status(fleet.snapshot)
-    deployments = fleet.snapshot.deployments().values()
     before = fleet.snapshot.newest_revision(deployment.name)
-    others = [each for each in deployments if each.name != deployment.name]
+    others = list(_other_running_revisions(fleet, deployment.name, rows))
     older = old_revisions.fetch_running_fallback(fleet, before, rows.replicas)
     views = distribution.devices_after_changes(fleet.snapshot.scheduler_views(rows), sealed)
     running = _running_revision(before, older, rows)
@@ -100,7 +101,7 @@ def _schedule(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     failover = initial_voters.plan_failover(fleet, inputs, rows.voters)
-    conflicts = _site_conflicts(deployments, inputs)
+    conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
         permissions.check_site_ports(deployment, handover.scope_limits(fleet), conflicts)
     return PlannedRevision(
@@ -116,6 +117,17 @@ def _schedule(
         failover=failover,
         site_conflicts=conflicts,
     )
+
+
+def _other_running_revisions(fleet: Fleet, name: str, rows: FleetStatus) -> Iterator[Deployment]:
+    """Yield the other deployments. A revision that was rolled back holds no port or memory."""
+    assigned = {(row.deployment, row.wanted) for row in rows.replicas if row.wanted}
+    for newest in [each for each in fleet.snapshot.deployments().values() if each.name != name]:
+        effective = newest
+        if (newest.name, newest.fallback) in assigned:
+            with suppress(RequestError, TrustError):
+                effective = current_revision.fetch_current(fleet, newest).effective
+        yield effective
 
 
 def _running_revision(
