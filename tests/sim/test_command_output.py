@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device.disk import FAKE_PATH
 from tests.sim import test_commands
@@ -121,3 +122,72 @@ def test_only_the_external_secrets_that_are_not_set_are_asked_for(world, command
     run(world, f"{command} --yes --timeout 5s")
     assert "secret set shop/new" in last_output(world)
     assert "secret set shop/old" not in last_output(world)
+
+
+def write_manifest(name: str, workload: dict, **settings: object) -> None:
+    manifest = {"name": name, "workload": {"web": workload}, **settings}
+    Path(f"{name}.toml").write_text(toml.format_manifest(manifest))
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_deploy_and_start_wait_for_a_start_period(world) -> None:
+    world.nodes["n1"].containers.find_fault = lambda _: "unhealthy" * (world.kernel.now < ready_at)
+    write_manifest("shop", SERVICE | {"health": {"tcp": ":80", "start_period": "3m"}})
+    for command in ("deploy shop.toml --yes", "start shop --yes"):
+        ready_at = world.kernel.now + 150
+        assert run(world, command) == ExitCode.OK
+        assert world.kernel.now > ready_at
+        assert run(world, "stop shop --yes") == ExitCode.OK
+
+
+@pytest.mark.parametrize(("period", "is_too_long"), [("11m", True), ("9m", False)])
+def test_plan_warns_of_a_start_period_beyond_the_deadline(world, period, is_too_long) -> None:
+    web = SERVICE | {"health": {"tcp": ":80", "start_period": period}}
+    write_manifest("shop", web, rollout=ROLLOUT)
+    assert run(world, "plan shop.toml") == ExitCode.OK
+    assert ("`progress_deadline`" in last_output(world)) == is_too_long
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+@pytest.mark.parametrize("key", ["hours", "window"])
+def test_a_deploy_that_waits_for_an_opening_names_the_timeout_option(world, key) -> None:
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    opening = {key: {"opens": "1 * * * *", "lasts": "5m"}}
+    web = SERVICE | {"image": "registry.example/app:2"}
+    if key == "hours":
+        write_manifest("shop", web | opening, rollout=ROLLOUT)
+    else:
+        write_manifest("shop", web, rollout=ROLLOUT | opening)
+    assert run(world, "deploy shop.toml --yes") == ExitCode.OK
+    assert last_output(world).count("--timeout") == 1
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_only_the_running_revision_takes_a_port_after_a_rollback(world) -> None:
+    assert deploy(world, {"web": SERVICE | {"ports": ["8080:80"]}}) == ExitCode.OK
+    broken = SERVICE | CRASH | {"ports": ["8081:80"]}
+    assert deploy(world, {"web": broken}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
+    for port, is_free in ((8081, True), (8080, False)):
+        write_manifest(f"p{port}", SERVICE | {"ports": [f"{port}:80"]})
+        assert (run(world, f"deploy p{port}.toml --yes") == ExitCode.OK) == is_free
+        assert (f"p{port}" in world.hub.state.ledger.deployments) == is_free
+
+
+@pytest.mark.parametrize(
+    ("world", "is_alone"), [({"a": 2}, False), ({"a": 1}, True)], indirect=["world"]
+)
+def test_a_first_deploy_misses_a_standby_only_without_a_neighbour(world, is_alone) -> None:
+    write_manifest("shop", SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}})
+    test_commands.run_later(world, "deploy shop.toml --yes", 0.0)
+    problems = set()
+    for _ in range(300):
+        reports = world.run(world.kernel.now + 0.05).hub.state.reports.values()
+        problems |= {data.problem for each in reports for data in each.report.data or ()}
+    assert any(problems) == is_alone, problems
+
+
+def test_plan_states_the_condition_of_strict_failover_instead_of_a_promise(world) -> None:
+    write_manifest("shop", SERVICE | {"failover": "strict"})
+    assert run(world, "plan shop.toml") == ExitCode.OK
+    assert "never" not in last_output(world)
+    assert "lease" in last_output(world)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
 import click
+from click.core import ParameterSource
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -167,7 +168,9 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         else:
             explained = draft.plan.unplaced if draft.plan.is_new_version else ()
             steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced, explained=explained)
-            status = watch.wait_for_revision(fleet, steps, request.timeout)  # a full timeout again
+            source = click.get_current_context().get_parameter_source("timeout")
+            timeout = None if source is ParameterSource.DEFAULT else request.timeout
+            status = watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
             _warn_of_missing_data(draft, status)
     rows = [tables.replica_to_json(row) for row in status.replicas]
     opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})

@@ -97,16 +97,21 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     is_unfinished = _is_restarting(rollout) or _is_catching_up(rollout)
     if rollout.version < version or is_paused_by_operator(rollout) or is_unfinished:
         return RolloutInProgress()
-    offline = {e.node for e in rollout.units if not e.online and e.version != e.wanted}
     if rollout.phase == "paused" or (rollout.phase == "done" and rollout.stranded):
         return RolloutStalled(problem=_stalled_message(rollout))
     if rollout.phase in FINISHED_PHASES:
-        waiting = tuple(sorted(offline))
+        waiting = _outdated_offline_devices(rollout)
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
         return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
     if rollout.phase in ROLLED_BACK_PHASES:
         return RolloutFailed(problem=_failure_message(rollout))
     return RolloutInProgress()
+
+
+def _outdated_offline_devices(rollout: RolloutView) -> tuple[str, ...]:
+    """The hub assigns an offline device the revision only when it is back."""
+    offline = (each for each in rollout.units if not (each.online or each.bad))
+    return tuple(sorted({each.node for each in offline if each.version != rollout.version}))
 
 
 def _is_restarting(rollout: RolloutView) -> bool:
@@ -164,6 +169,8 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
             return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
         if missing := describe_missing_needs(rollout.units):
             return f"warning: {subject} is only partly deployed, {healthy}; {missing}"
+        if offline := join_truncated(_outdated_offline_devices(rollout)):
+            return f"warning: {subject} is only partly deployed, {healthy}; not yet on {offline}"
         return f"{subject} deployed, {healthy}"
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"

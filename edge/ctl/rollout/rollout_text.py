@@ -216,6 +216,19 @@ def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
     return (head, *_details(rollout, is_log=True))
 
 
+def timeout_lines(rollout: RolloutView, logged: Collection[str]) -> tuple[str, ...]:
+    """Return the progress for the error of a timeout, without the reasons that the log has."""
+    log = "\n".join(logged)
+    stated = f"{log}\n{rollout.reason}"
+    brief = replace(
+        rollout,
+        reason="" if rollout.reason in log else rollout.reason,
+        units=tuple(replace(e, reason="") if e.reason in stated else e for e in rollout.units),
+    )
+    hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
+    return tuple(e for e in progress_log_lines(brief) if not (e in hints and e in logged))
+
+
 def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
     notes = filter(None, (phase_reason(rollout), format_countdown(rollout, now)))

@@ -112,15 +112,22 @@ def find_update_points(
     ]
 
 
-def since_healthy_revision(points: UpdatePoints, rolled_back: Sequence[ReplicaRow]) -> UpdatePoints:
-    """Prefer the last point if a revision from within the series works on the present data."""
+def since_healthy_revision(
+    points: UpdatePoints, rolled_back: Sequence[ReplicaRow], healthy_until: int
+) -> UpdatePoints:
+    """Prefer the last point if its data is known to have worked.
+
+    It has if the deployment was healthy until that revision, or if a revision from within the
+    series works on the present data.
+    """
     first = points.first
     last = points.last
     is_working = bool(rolled_back) and all(
         row.healthy and not row.restarts and first.revision <= row.revision == last.revision - 1
         for row in rolled_back
     )
-    if last.dropped or not is_working:
+    was_working = first.revision < last.revision == healthy_until
+    if last.dropped or not (is_working or was_working):
         return points
     return UpdatePoints(first=last, last=last, earlier=None if first.dropped else first)
 

@@ -33,7 +33,9 @@ MANUAL_ADVICE = (
 )
 
 
-def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> Iterator[str]:
+def describe_failure(
+    fleet: Fleet, deployment: Deployment, *, may_wait: bool, was_healthy: bool = False
+) -> Iterator[str]:
     """Yield nothing for a deployment without volumes. No error here hides that of the update."""
     try:
         nodes = [each for each in fleet.hub.nodes() if each.state != "revoked"]
@@ -58,7 +60,9 @@ def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) ->
     )
     yield f"  {health}"
     try:
-        for line in _describe_recovery(fleet, deployment, nodes, may_wait=may_wait):
+        for line in _describe_recovery(
+            fleet, deployment, nodes, may_wait=may_wait, was_healthy=was_healthy
+        ):
             yield f"  {line}"
     except EdgeError as error:
         yield f"  cannot look for restore points: {error}; {MANUAL_ADVICE}"
@@ -89,7 +93,12 @@ def _check_health(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> st
 
 
 def _describe_recovery(
-    fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow], *, may_wait: bool
+    fleet: Fleet,
+    deployment: Deployment,
+    nodes: Sequence[NodeRow],
+    *,
+    may_wait: bool,
+    was_healthy: bool,
 ) -> Iterator[str]:
     is_replicated = any(each.replicate for each in deployment.workloads)
     if not is_replicated and not failed_update.reported_data(deployment.name, nodes):
@@ -110,7 +119,8 @@ def _describe_recovery(
         yield "found no restore point on the online devices; `edgectl volumes` lists all versions"
     replicas = fleet.hub.replicas(deployment.name)
     rolled_back = failed_update.rolled_back_services(replicas, deployment.version)
-    units = [failed_update.since_healthy_revision(each, rolled_back) for each in units]
+    healthy_until = deployment.version if was_healthy or _began_healthy(fleet, deployment) else 0
+    units = [failed_update.since_healthy_revision(e, rolled_back, healthy_until) for e in units]
     usable = [
         e.first for e in units if e.last.revision >= deployment.version and not e.first.dropped
     ]
@@ -119,6 +129,12 @@ def _describe_recovery(
         yield f"{risk}; {advice}"
     for points in units:
         yield from failed_update.describe_points(points, deployment.version, fleet.now())
+
+
+def _began_healthy(fleet: Fleet, deployment: Deployment) -> bool:
+    """Return whether the hub saw all replicas work before a rollout."""
+    rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
+    return rollout is not None and rollout.version == deployment.version and rollout.began_healthy
 
 
 def _find_points(

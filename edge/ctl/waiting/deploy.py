@@ -18,12 +18,13 @@ from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.ctl.waiting.stability import StabilityTracker
 from edge.documents import Deployment, schemas
 from edge.model import Workload
-from edge.names import Slot, matches_site
+from edge.names import Slot, matches_site, workload_of
 from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
 RECONNECT_GRACE = 60.0  # seconds for devices to reconnect to a hub that was unavailable
+UNSTARTED_STATES = frozenset({"", "waiting", "pulling", "stopping"})
 OFFLINE_HINT = (
     "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
 )
@@ -46,6 +47,11 @@ class RevisionStep(Operation[DeploymentRows], kw_only=True):
     def subject(self) -> str:
         return f"revision {self.deployment.version} of {self.deployment.name}"
 
+    def _start_timeout(self, names: Collection[str]) -> float:
+        """Return the default timeout with time for these workloads to start one after another."""
+        checks = (e.health for e in self.deployment.workloads if e.health and e.name in names)
+        return DEFAULT_TIMEOUT + sum(each.start_period for each in checks)
+
     def _superseded_by(self, version: int) -> Progress:
         cause = f"revision {version} was deployed meanwhile"
         return Progress("superseded", f"cannot finish {self.subject}: {cause}")
@@ -59,12 +65,17 @@ class Update(RevisionStep, kw_only=True):
     view: RolloutView | None = None
     """The rollout as last seen."""
     allow_unplaced: bool = False
+    was_healthy: bool = False
+    """Whether all services were seen to work before the revision reached any of them."""
+    _started: frozenset[str] = frozenset()
+    """The workloads that have been seen to run the revision, or to fail with it."""
 
     def progress(self, rows: DeploymentRows, elapsed: float, /) -> Progress:
         view = self._derive_view(rows, elapsed)
         if view is None or view.version < self.deployment.version:
             return Progress("running")
         self.view = view
+        self._record_starts(view, rows.status)
         match outcome.classify_rollout(view, self.deployment.version):
             case outcome.RolloutSuperseded():
                 return self._superseded_by(view.version)
@@ -83,6 +94,40 @@ class Update(RevisionStep, kw_only=True):
                 return end if end.state == "running" else replace(end, notices=notices)
         interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
         return Progress("running", lines=rollout_text.progress_log_lines(view), recheck_in=interval)
+
+    def _record_starts(self, view: RolloutView, status: Status) -> None:
+        self._started |= {
+            workload_of(each.slot)
+            for each in view.units
+            if each.bad or (each.version == view.version and each.state not in UNSTARTED_STATES)
+        }
+        services = [row for row in status.replicas if row.job is None]
+        if services and not self._started:
+            self.was_healthy |= all(row.healthy and not row.restarts for row in services)
+
+    def may_have_done_harm(self, *, has_timed_out: bool) -> bool:
+        """Return whether the revision has run. After a mere timeout, a replica must be down too."""
+        view = self.view
+        if view is None:
+            return False
+        if view.phase in rollout_status.ROLLBACK_PHASES:
+            return True
+        is_down = any(
+            each.bad or (each.state in rollout_text.STARTED_STATES and not each.healthy)
+            for each in view.units
+        )
+        return bool(self._started) and (is_down or not has_timed_out)
+
+    @property
+    def awaits_opening(self) -> bool:
+        """Return whether the rollout waits for operating hours or for its maintenance window."""
+        view = self.view
+        if view is None or not self.is_staged:
+            return False
+        timed = {each.name for each in self.deployment.workloads if each.hours}
+        untested = (e for e in view.units if e.version == view.version and not e.proved)
+        is_closed = any(e.state == "ready" and workload_of(e.slot) in timed for e in untested)
+        return view.phase == "waiting" or (view.phase == "rolling" and is_closed)
 
     def _reconnect_time_left(self, view: RolloutView, elapsed: float) -> float:
         """Return how long offline devices may still be due to an outage of the hub.
@@ -158,7 +203,7 @@ class Update(RevisionStep, kw_only=True):
     def default_timeout(self) -> float:
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
-        return math.inf if self.is_staged and not is_done else DEFAULT_TIMEOUT
+        return math.inf if self.is_staged and not is_done else self._start_timeout(self._started)
 
 
 def _exclusivity_warnings(status: Status) -> list[str]:
@@ -284,7 +329,8 @@ class Rotation(RevisionStep, kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        return DEFAULT_TIMEOUT if self.deployment.rollout is None else math.inf
+        users = secret_rotation.services_with_secrets(self.deployment)
+        return self._start_timeout(users) if self.deployment.rollout is None else math.inf
 
 
 class Deletion(Operation[Status], kw_only=True):

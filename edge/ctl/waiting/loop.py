@@ -77,10 +77,11 @@ def wait(
     poller: Poller[Rows],
     timeout: float | None = None,
     show: Callable[[Rows, Progress], None] | None = None,
+    last_seen: Callable[[Progress], Sequence[str]] = lambda progress: progress.lines,
 ) -> Rows:
     """Return the rows with which an operation succeeded; raise `CommandExit` on any other end.
 
-    ``show`` replaces the printing of the status lines.
+    ``show`` replaces the printing of the status lines, and ``last_seen`` those of a timeout.
     """
     log = PlainTextProgressView(poller.notify)
     show = show or (lambda _, progress: log.show((), progress.lines))
@@ -110,7 +111,7 @@ def wait(
                     interval = progress.recheck_in
             poller.pause(min(interval, seconds_left()))
             if seconds_left() <= 0:
-                raise _timed_out(operation, limit, progress.lines)
+                raise _timed_out(operation, limit, last_seen(progress))
     except KeyboardInterrupt:  # not turned into a `CommandExit`, which some callers suppress
         if progress.state == "running":
             poller.notify(f"stopped waiting for {operation.subject}; {operation.advice}")

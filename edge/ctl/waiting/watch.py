@@ -18,6 +18,10 @@ from edge.ctl.waiting.moves import FleetRows
 from edge.ctl.waiting.operation import Operation, Progress, Steps
 from edge.errors import RequestError
 
+OPENING_HINT = (
+    "note: this wait can take hours; --timeout limits it, and the rollout continues without edgectl"
+)
+
 
 def wait_for_revision(
     fleet: Fleet,
@@ -29,19 +33,27 @@ def wait_for_revision(
 ) -> Status:
     """Wait for each step, and print what an update's outcome means for the volumes."""
     watch = _RevisionWatch(fleet, steps, on_change, is_verbose=is_verbose)
+    watch.is_hint_due = timeout is None
     poller = Poller(
         watch.fetch, is_redrawn=watch.screen.redraws_in_place, notify=fleet.ui.print_message
     )
     try:
-        return loop.wait(watch.steps, poller, timeout, watch.show).status
+        return loop.wait(watch.steps, poller, timeout, watch.show, watch.last_seen).status
     except CommandExit as error:
-        has_failed = error.code in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT}
-        if has_failed and watch.is_updating and watch.deployment.version > 1:
-            from edge.ctl.waiting import data_report
-
-            for line in data_report.describe_failure(fleet, watch.deployment, may_wait=True):
-                fleet.ui.print_message(line)
+        step = next(iter(watch.steps.remaining), None)
+        if isinstance(step, Update) and error.code in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT}:
+            _report_data(fleet, step, has_timed_out=error.code == ExitCode.TIMED_OUT)
         raise
+
+
+def _report_data(fleet: Fleet, update: Update, *, has_timed_out: bool) -> None:
+    if update.deployment.version > 1 and update.may_have_done_harm(has_timed_out=has_timed_out):
+        from edge.ctl.waiting import data_report
+
+        for line in data_report.describe_failure(
+            fleet, update.deployment, may_wait=True, was_healthy=update.was_healthy
+        ):
+            fleet.ui.print_message(line)
 
 
 class _RevisionWatch:
@@ -58,6 +70,7 @@ class _RevisionWatch:
         self.steps: Steps[DeploymentRows] = Steps(remaining=[*steps])
         self.deployment = steps[0].deployment
         self.screen = live.create_progress_view(fleet.ui)
+        self.is_hint_due = False
         self._notify = fleet.ui.print_message
         self._hub = fleet.hub
         self._on_change = on_change
@@ -67,6 +80,7 @@ class _RevisionWatch:
         self._log = live.PlainTextProgressView(self._notify)
         self._update = next((each for each in steps if isinstance(each, Update)), None)
         self._shown: RolloutView | None = None
+        self._logged: set[str] = set()
 
     @property
     def is_updating(self) -> bool:
@@ -87,6 +101,11 @@ class _RevisionWatch:
     def show(self, _rows: DeploymentRows, progress: Progress) -> None:
         if self._update and (view := self._update.view):
             has_ended = progress.state != "running" or not self.is_updating
+            if self.is_hint_due and self._update.awaits_opening:
+                self.is_hint_due = False
+                if self.screen.redraws_in_place:  # or the next frame would overwrite the hint
+                    self.screen.show((), ())
+                self._notify(OPENING_HINT)
             self._draw(view, has_ended=has_ended)
             if view != self._shown:
                 self._on_change(self._hub.decrypt_rollout_logs(view))
@@ -105,13 +124,22 @@ class _RevisionWatch:
 
     def _draw(self, view: RolloutView, *, has_ended: bool) -> None:
         frame = rollout_text.live_view_lines(view, time.time())
+        lines: Sequence[str] = ()
         if self._is_verbose:
-            self.screen.show(frame, rollout_text.progress_log_lines(view))
+            lines = rollout_text.progress_log_lines(view)
         elif has_ended:  # the result replaces the live view
-            self.screen.show((), ())
+            frame = ()
         else:
-            elapsed = time.monotonic() - self._began_at
-            self.screen.show(frame, self._brief_log.current_lines(view, elapsed))
+            lines = self._brief_log.current_lines(view, time.monotonic() - self._began_at)
+        self.screen.show(frame, lines)
+        if not self.screen.redraws_in_place:
+            self._logged.update(lines)
+
+    def last_seen(self, progress: Progress) -> Sequence[str]:
+        view = self._update.view if self._update and self.is_updating else None
+        if view is None or view.phase in outcome.FINISHED_PHASES:
+            return progress.lines
+        return rollout_text.timeout_lines(view, self._logged)
 
     def _warn_of_lagging_copies(self) -> None:
         if self.deployment.version > 1 and any(e.replicate for e in self.deployment.workloads):

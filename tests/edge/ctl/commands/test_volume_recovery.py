@@ -1,11 +1,13 @@
 """Choosing a version of a volume, and the report of a failed update, against a real hub."""
 
 import json
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.hub.api import HubClient
 from edge.model import Volume
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from tests.support import builders, scripted_site
@@ -116,6 +118,41 @@ def test_a_failed_update_finds_its_restore_point_despite_a_revoked_device(site, 
     update(site, env={"RELEASE": "2"})
     report_primary(site, {"marked_revision": 2, "marked_lag": 0}, state="failed", healthy=False)
     assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)
+
+
+@pytest.mark.parametrize("is_staged", [True, False])
+@pytest.mark.parametrize(("was_healthy", "revision"), [(True, 3), (False, 2)])
+def test_the_first_command_goes_back_only_to_the_last_data_that_worked(
+    site, monkeypatch, is_staged, was_healthy, revision
+):
+    site.points["n2"] = [POINT, {**POINT, "id": "q", "revision": 3}]
+    assert site.run("volumes -o json") == 0
+    ids = {each["revision"]: each["id"] for each in json.loads(site.out)["restore_points"]}
+    update(site, env={"RELEASE": "2"})
+    report_primary(site, restarts=0 if was_healthy else 4)  # a crash loop is healthy at times
+    settings = {"rollout": builders.rollout(), "fallback": 2} if is_staged else {}
+    workloads = (db(replicate=Replicate(), env={"RELEASE": "3"}),)
+    assert not site.hub.submit(builders.deployment("shop", 3, workloads=workloads, **settings))
+    fail = partial(report_primary, site, state="failed", healthy=False)
+    if is_staged:
+        fail()
+        assert site.run("rollout abort shop") == 0
+        crashed = builders.status(DB, 2, restarts=2)
+        site.report("n1", DB, data=[data_status(volumes=("data",))], replicas=(crashed,))
+        site.run("rollout status shop")
+    else:
+        status = HubClient.status
+
+        def fail_after_first_poll(hub, name, etag="", wait=0.0):
+            if etag:
+                fail()
+            return status(hub, name, etag, wait)
+
+        monkeypatch.setattr(HubClient, "status", fail_after_first_poll)
+        assert site.run("rollout watch shop") == 6
+    output = site.err + site.out.decode()
+    assert output.split("--from ")[1].startswith(ids[revision])
+    assert all(each in output for each in ids.values())
 
 
 def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypatch):

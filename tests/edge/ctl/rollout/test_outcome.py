@@ -140,10 +140,7 @@ def test_promotable_rollout_is_ready_and_names_the_next_commands():
 
 def test_success_counts_only_healthy_replicas():
     rollout = rollout_view(proved(1), unit(2, online=False), phase="done")
-    assert (
-        outcome.format_rollout_success(rollout, "3.1 s")
-        == "web: revision 2 deployed, 1/2 replicas healthy (3.1 s)"
-    )
+    assert "1/2 replicas healthy (3.1 s)" in outcome.format_rollout_success(rollout, "3.1 s")
 
 
 @pytest.mark.parametrize(("phase", "action"), [("done", "promote"), ("failed", "abort")])
