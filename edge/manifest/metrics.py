@@ -1,11 +1,14 @@
 """Parses and validates a workload's ``collect``, ``alerts`` and ``stale_after``."""
 
+from collections.abc import Iterable, Iterator
+
 from edge.manifest import converters, fields, scalars, sections, subtables
 from edge.manifest.declarations import DURATION, TEXT, Field, Schema, list_of, map_of
 from edge.manifest.fields import TomlTable
+from edge.model import Workload
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
 from edge.text_utils import join_truncated
-from edge.units import DAY, MINUTE
+from edge.units import DAY, MINUTE, format_exact_duration
 
 MAX_VALUES = 32  # `Collect.values`
 MAX_RULES = 64  # `Workload.alerts`
@@ -116,6 +119,23 @@ def _read_rule(table: TomlTable) -> AlertRule:
     return rule
 
 
+def rule_warnings(workloads: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each alert rule that is valid, but may never fire."""
+    for workload in workloads:
+        collected = {name for entry in workload.collect for name in entry.values}
+        for name, rule in workload.alerts.items():
+            start = f"warning: workload.{workload.name}.alerts.{name}"
+            if rule.duration > workload.stale_after:
+                yield (
+                    f"{start}: a value expires before `for` has passed, so a sensor that reports"
+                    " only changes never alerts;"
+                    f' set stale_after = "{format_exact_duration(rule.duration)}" or more'
+                )
+            posted = rule.metric.removeprefix("app_")
+            if posted != rule.metric and rule.metric not in collected:
+                yield f'{start}: if the workload posts {posted}, write metric = "{posted}"'
+
+
 def read_stale_after(workload: TomlTable) -> float:
     _check_has_metrics(workload, "stale_after")
     return workload.read_seconds("stale_after", (MINUTE, MAX_DURATION), DEFAULT_STALE_AFTER)
@@ -140,8 +160,6 @@ def _parse_topic(value: object) -> str:
     topic = mqtt_trigger.parse_trigger_url(url).topic
     if topic.startswith("$share/"):
         raise scalars.invalid_value_error(topic, "a shared subscription would miss readings")
-    if "+" not in topic and "#" not in topic:
-        _parse_sensor(topic)
     return url
 
 

@@ -15,6 +15,7 @@ from edge.errors import ManifestError
 from edge.manifest import (
     converters,
     fields,
+    metrics,
     replication,
     rollout,
     scalars,
@@ -121,6 +122,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
         file=place.source.file,
         values=texts,
         literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
+        notices=tuple(metrics.rule_warnings(templates)),
     )
 
 
@@ -183,6 +185,9 @@ def _broker_problem(workload: Workload, url: str, drafts: list[Draft]) -> str:
     if host in known:
         advice = 'with network = "none"; leave `network` out'
         return f"{problem} {advice}" if workload.network == "none" else ""
+    if any(draft.name == host and draft.template.network == "host" for draft in drafts):
+        address = f"127.0.0.1:{source.port} on the same device, or else the device's address"
+        return f'{problem}: with network = "host" it has no service name; write {address}'
     if any(draft.name == host for draft in drafts):
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
     advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'

@@ -23,9 +23,9 @@ MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
-_DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h)", re.ASCII)
+_DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h|d)", re.ASCII)
 _BYTES = {"KiB": KIB, "MiB": MIB, "GiB": GIB, "KB": 10**3, "MB": 10**6, "GB": 10**9}
-_MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
+_MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def is_integer(value: object) -> TypeGuard[int]:
@@ -144,7 +144,7 @@ def duration_parser(low: float, high: float) -> Callable[[object], float]:
 
 
 def _duration(value: object) -> float:
-    advice = 'write a duration such as "2s" (ms s m h), or seconds as a number'
+    advice = 'write a duration such as "2s" (ms s m h d), or seconds as a number'
     if not isinstance(value, str):
         return _number(value, advice)
     match = _DURATION.fullmatch(value)

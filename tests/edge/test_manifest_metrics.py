@@ -109,7 +109,6 @@ def test_only_the_new_keys_need_upgraded_devices(text, key):
         (COLLECT.replace("//mqtt", "//other"), "collect[0].topic"),
         (COLLECT.replace("/z/", "/@{site}/"), "collect[0].topic"),
         (COLLECT.replace("/z/", "/$share/g/"), "collect[0].topic"),
-        (COLLECT.replace("+", "x" * 64), "collect[0].topic"),
         (COLLECT.replace('temp_c = "t"', ""), "collect[0].values"),
         (COLLECT.replace("temp_c", "t_max"), "collect[0].values.t_max"),
         (COLLECT.replace('"t"', '"$.t"'), "collect[0].values.temp_c"),
@@ -134,3 +133,27 @@ def test_broker_on_the_device_itself_needs_host_access():
     local = revision(COLLECT.replace("//mqtt", "//127.0.0.1"))
     assert list(egress.denied_destinations(local, has_host_access=False))
     assert not list(egress.denied_destinations(local, has_host_access=True))
+
+
+def test_durations_can_be_days():
+    text = RULE + 'missing_for = "2d"'
+    assert revision(text).workloads[0].alerts["warm"].missing_for == 172_800
+    jsonschema.validate(tomllib.loads(HEAD + text), json_schema.manifest_schema())
+
+
+@pytest.mark.parametrize(("stale_after", "warnings"), [("", 1), ('stale_after = "20m"\n', 0)])
+def test_warns_if_a_single_reading_expires_before_its_alert(stale_after, warnings):
+    parsed = manifest.parse(f'{HEAD}{stale_after}{RULE}above = 0\nfor = "20m"')
+    assert sum("stale_after" in each for each in parsed.notices) == warnings
+
+
+def test_warns_of_a_rule_with_the_exported_name_of_a_metric():
+    rule = 'telemetry = true\nalerts.hot = { metric = "app_water_c", above = 0 }'
+    assert '"water_c"' in "".join(manifest.parse(HEAD + rule).notices)
+
+
+def test_advice_for_a_broker_on_the_host_network_can_be_followed():
+    text = HEAD.replace("serves = [1883]", 'network = "host"') + COLLECT
+    with pytest.raises(ManifestError, match=r"127\.0\.0\.1:1883"):
+        manifest.parse(text)
+    assert manifest.parse(text.replace("//mqtt", "//127.0.0.1:1883"))
