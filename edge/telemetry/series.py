@@ -8,6 +8,7 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 
+from edge.text_utils import is_printable
 from edge.units import DAY, MINUTE
 
 SERIES_PER_DEVICE_MAX = 128
@@ -57,6 +58,11 @@ class BatchSeries(Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str
     points: tuple[tuple[int, float, float, float], ...]
     """Seconds after the batch's ``at``, then the minimum, the last value and the maximum."""
+    retained: tuple[int, ...] = ()
+    """The offsets of the points that come only from retained MQTT messages.
+
+    They do not show that the sensor is alive.
+    """
 
     @property
     def key(self) -> SeriesKey:
@@ -93,9 +99,17 @@ class StoredBatches(Struct, frozen=True, kw_only=True, omit_defaults=True):
     now: float
 
 
+class SkippedTopic(Struct, frozen=True):
+    """An MQTT topic whose messages have given ``collect`` no reading."""
+
+    source: str
+    topic: str
+    reason: str
+
+
 def is_sensor_name(name: str) -> bool:
     """Return whether a text may name a sensor."""
-    return len(name) <= SENSOR_NAME_MAX and name.isprintable()
+    return len(name) <= SENSOR_NAME_MAX and (name.isprintable() or all(map(is_printable, name)))
 
 
 def hold_time(stale_after: float, window: float) -> float:

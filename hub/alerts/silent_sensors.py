@@ -85,7 +85,7 @@ def _expected_series(
     for series in own:
         rules = matching_rules(workload, series.key)
         if periods := [rule.missing_for for _, rule in rules if rule.missing_for]:
-            yield series.key, series.newest.at + series.newest.seconds, min(periods)
+            yield series.key, series.last_seen_at, min(periods)
     seen = {each.key for each in own}
     expecting = (rule for rule in workload.alerts.values() if rule.missing_for)
     for rule in sorted(expecting, key=lambda each: each.missing_for):

@@ -89,7 +89,12 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
             elif points := self._check_points(batch, series, verdict):
                 site = names.site_and_number(series.of)[0] or ledger.site_of(device)
                 received = ReceivedPoints(
-                    key=series.key, node=node, site=site, send_every=batch.interval, points=points
+                    key=series.key,
+                    node=node,
+                    site=site,
+                    send_every=batch.interval,
+                    points=points,
+                    retained=frozenset(batch.at + offset for offset in series.retained),
                 )
                 verdict.accepted.append(received)
         if verdict.dropped.keys() - {"malformed"} and self._may_be_behind(device):

@@ -91,7 +91,7 @@ class MetricsDatabase:
                 change = _store_points(connection, series[key], parts, now, inserted)
                 if change.points:
                     changes.append(replace(change, previous=self.series.get(key)))
-                    series[key] = change.series
+                series[key] = change.series
             if changes:
                 tables.update_series(connection, (each.series for each in changes))
                 for hook in self.hooks:
@@ -206,10 +206,16 @@ def _store_points(
                 changed[point.at] = point
             elif merged := tables.merge_point(connection, series.id, point):
                 changed[point.at] = merged
+        live = (each.at + each.seconds for each in new.points if each.at not in new.retained)
+        last_seen_at = max((series.last_seen_at, *live))
         newest = changed.get(max(new.points).at)
         was_clock_ahead = series.newest.at > now + READING_LEAD_MAX
         if newest and (newest.at >= series.newest.at or was_clock_ahead):
             series = replace(
                 series, node=new.node, site=new.site, send_every=new.send_every, newest=newest
             )
+        if new.retained or series.live_until:
+            is_live = last_seen_at > series.newest.at
+            series = replace(series, live_until=0 if is_live else last_seen_at)
+            tables.update_live_until(connection, series)
     return SeriesChange(series, sorted(changed.values()), updated=frozenset(changed) - inserted)

@@ -21,6 +21,8 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     site: str
     send_every: int
     points: Sequence[SeriesPoint]
+    retained: frozenset[int] = frozenset()
+    """The times of the points that come only from retained MQTT messages."""
 
 
 class StoredSeries(Struct, frozen=True, gc=False):
@@ -34,6 +36,12 @@ class StoredSeries(Struct, frozen=True, gc=False):
     site: str
     send_every: int
     newest: SeriesPoint
+    live_until: int = 0
+    """If the newest point is from a retained message, the end of the newest one that is not."""
+
+    @property
+    def last_seen_at(self) -> int:
+        return self.live_until or self.newest.at + self.newest.seconds
 
 
 class SeriesChange(Struct, frozen=True, gc=False):

@@ -23,6 +23,9 @@ CREATE TABLE IF NOT EXISTS points (
     at INTEGER, seconds INTEGER, low REAL, last REAL, high REAL, approximate INTEGER,
     PRIMARY KEY (bucket, series, at)
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS retained (
+    id INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, at INTEGER, live_until INTEGER
+);
 CREATE TABLE IF NOT EXISTS intake (key TEXT PRIMARY KEY, value BLOB);
 PRAGMA user_version = {FORMAT_VERSION};
 """
@@ -97,10 +100,13 @@ def merge_point(connection: Connection, series: int, point: SeriesPoint) -> Seri
 
 def read_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
     series = {}
-    for row in connection.execute("SELECT * FROM series"):
+    # An older release leaves `retained` alone, so a row is valid only for the point at its time.
+    for row in connection.execute("SELECT * FROM series LEFT JOIN retained USING (id, at)"):
         key = SeriesKey(*row[1:4])
         creator, node, site, send_every = row[4:8]
-        series[key] = StoredSeries(row[0], key, creator, node, site, send_every, _to_point(row[8:]))
+        newest = _to_point(row[8:14])
+        live_until = row[14] or 0
+        series[key] = StoredSeries(row[0], key, creator, node, site, send_every, newest, live_until)
     return series
 
 
@@ -116,6 +122,11 @@ def update_series(connection: Connection, series: Iterable[StoredSeries]) -> Non
         " = (?, ?, ?, ?, ?, ?, ?, ?, ?) WHERE id = ?",
         [(each.node, each.site, each.send_every, *each.newest, each.id) for each in series],
     )
+
+
+def update_live_until(connection: Connection, series: StoredSeries) -> None:
+    row = (series.id, series.newest.at, series.live_until)
+    connection.execute("REPLACE INTO retained VALUES (?, ?, ?)", row)
 
 
 def delete_series(connection: Connection, ids: Iterable[int]) -> None:

@@ -566,3 +566,18 @@ async def test_evaluation_stops_whenever_it_is_cancelled(room):
                 await asyncio.sleep(0)
             was_running = task.cancel()
         assert task.cancelled() == was_running
+
+
+async def test_a_retained_change_alerts_but_does_not_reset_missing_for(room):
+    await room.deploy(above=-15.0, missing_for=1800.0)
+    await room.live(curve(0, 1))
+    await room.wait(25)
+    series = {"of": SOURCE, "sensor": "f1", "name": "temp_c", "retained": [at(24)]}
+    await room.send({}, series=[series | {"points": [(at(24), WARM, WARM, WARM)]}])
+    await room.restart()
+    await room.send({})
+    await room.wait(40)
+    assert room.notified()
+    assert room.notified("metric-missing")
+    await room.live(curve(40, 43))
+    assert [each.state for each in room.rows()] == ["ok"]
