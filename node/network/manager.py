@@ -6,7 +6,7 @@ loop notices them. If another program flushes the table, it is written again.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -93,6 +93,10 @@ class NetworkManager:
         """Replica ID → address and ports of its container that is starting."""
         self._draining: frozenset[str] = frozenset()
         """Names of containers that are being stopped."""
+        self._held: frozenset[str] = frozenset()
+        self.before_routing: Callable[[ContainerEndpoint], None] = lambda _: None
+        """Called with a container that is about to start, in time for `hold_connections`."""
+        self._routes_applied = asyncio.Event()
         self._missing_veth: frozenset[str] = frozenset()
         """The process keys of running containers that had no veth pair at the last check."""
         self._function_ports: tuple[FunctionPort, ...] = ()
@@ -173,9 +177,24 @@ class NetworkManager:
             return
         if endpoint.ports:
             await _wait_for_ports(endpoint)
+        self.before_routing(endpoint)
         self._starting[slot] = endpoint
         self._draining -= {endpoint.name}
         await self._refresh(is_fresh=True)
+
+    def hold_connections(self, addresses: frozenset[str]) -> None:
+        """Delay new TCP connections to exactly these containers, except the daemon's own."""
+        if addresses != self._held:
+            self._held = addresses
+            self._wake_if_started()
+
+    async def wait_for_routes(self) -> None:
+        """Wait for the next refresh of the nftables table, which follows each reconcile pass."""
+        await self._routes_applied.wait()
+
+    def is_superseded(self, address: str) -> bool:
+        """Return whether a container still runs, although another one serves its replica."""
+        return address in self._connections.backends.superseded
 
     async def drain(self, container: str) -> None:
         """Stop sending new connections to a container that is about to stop.
@@ -346,6 +365,8 @@ class NetworkManager:
             except EdgeError as error:
                 self._report_nftables_problem(error)
                 raise
+        self._routes_applied.set()
+        self._routes_applied.clear()
         if self._veths.is_ready:
             self._agent.problems.resolve("nftables")
         await self.dns.stop_drained_servers()
@@ -424,6 +445,7 @@ class NetworkManager:
             endpoints=endpoints,
             published=(*self._starting.values(), *started),
             healthy=healthy - self._draining,
+            held=self._held,
             allowed=allowed,
             internal=self._internal,
             function_ports=self._function_ports,

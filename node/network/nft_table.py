@@ -37,7 +37,7 @@ ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 NFT_SET_NAMES = (
     *("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared", "shared_to"),
     *("spread", "asks", "lan_asks", "elsewhere", "far", "welcome"),
-    *("may_call", "itself", "itself6"),
+    *("may_call", "itself", "itself6", "held", "held6"),
     *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
     *("functions", "devices_may_start", "internal"),
     *("replicas_any", "may_call_any", "elsewhere_any", "welcome_any"),
@@ -72,6 +72,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Containers whose ports are published, in order of precedence; a replica's backend wins."""
     healthy: Collection[str] = ()
     """Names of the containers that may get new connections."""
+    held: Collection[str] = ()
+    """Addresses of the containers whose callers have to wait."""
     allowed: AllowedServices = field(default_factory=dict)
     """The services that each local workload may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
@@ -225,6 +227,9 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
     ipv6 = veth.ipv6_address(endpoint.address)
     yield "itself", f"{address} . {address}", ""
     yield "itself6", f"{ipv6} . {ipv6}", ""
+    if address in state.held:
+        yield "held", address, ""
+        yield "held6", ipv6, ""
     if endpoint.name in state.dns_ports:
         yield "asks", address, f"{LOOPBACK} . {state.dns_ports[endpoint.name]}"
     yield from _outbound_entries(endpoint, state)
