@@ -136,8 +136,8 @@ def login_warnings(
             logins.append((workload.run.password_secret, "triggers"))
         for lost in sorted({lost for name, lost in logins if name == secret}):
             yield (
-                f"warning: devices log in to the broker with the new value, so the {lost} of"
-                f" {workload.name} stop until the broker loads it too; nothing restarts {stale}"
+                f"warning: nothing restarts {stale}; until the broker loads the new value, upgraded"
+                f" devices keep the old one, and others lose the {lost} of {workload.name}"
             )
 
 

@@ -134,7 +134,7 @@ class ServiceRegistry:
         self.collector = LazyService(
             self._create_collector,
             is_needed=lambda: any(each.workload.collect for each in agent.replicas()),
-            wakes_on=("status", "timer"),
+            wakes_on=("status", "container-start", "timer"),
         )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.calls = LazyService(self._create_call_dispatcher)
@@ -332,7 +332,10 @@ class ServiceRegistry:
 
         daemon = self._daemon
         factory = SubscriptionFactory(daemon.agent, daemon.reconciler.core.runs, daemon.network)
-        return ReadingCollector(factory, self.readings.load().recorder.record, daemon.clock)
+        values = self.readings.load().collected
+        collector = ReadingCollector(factory, values.record, daemon.clock, values.record_retained)
+        daemon.network.before_routing = collector.hold_clients
+        return collector
 
     def _create_sharing(self) -> "SharingService":
         from node.images.sharing.service import SharingService
@@ -360,7 +363,7 @@ class ServiceRegistry:
             runtime=daemon.runtime,
             host=daemon.host,
             podman=daemon.settings.podman,
-            status=daemon.reporter.local_status,
+            status=self._describe_status,
             traffic=daemon.network,
             reconciler=daemon.reconciler,
             on_volumes_changed=daemon.reporter.report_volumes,
@@ -378,6 +381,11 @@ class ServiceRegistry:
             publish=daemon.hub.publish_session_frame,
             clock=daemon.clock,
         )
+
+    def _describe_status(self) -> dict[str, Any]:
+        status = self._daemon.reporter.local_status()
+        collector = self.collector.loaded
+        return status | {"skipped_topics": collector.skipped_topics() if collector else []}
 
     async def _serve_reboot(self, call: "RemoteCall", stream: "CallStream") -> None:
         from node.upgrade import reboot_call

@@ -213,7 +213,10 @@ class MqttClient:
             )
         except EdgeError as error:
             self.counters["failed"] += 1
-            return Disconnected(reason=str(error), is_refusal=isinstance(error, TrustError))
+            is_refusal = isinstance(error, TrustError)
+            return Disconnected(
+                reason=str(error), is_refusal=is_refusal, is_unreachable=not is_refusal
+            )
         connection = MqttConnection(settings, opened, self._receive)
         try:
             return await self._serve(connection, settings)

@@ -44,6 +44,8 @@ PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 FAILURE_REASON_CODE = 0x80
 DISCONNECT_WITH_WILL = 0x04
 UNSUPPORTED_VERSION_CODE = 0x84
+INVALID_CLIENT_ID_CODE = 0x85
+RECEIVE_MAXIMUM_MAX = 65_535
 SEND_RETAINED, SKIP_RETAINED = 0, 2  # retain handling, MQTT 5.0 section 3.8.3.1
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT_ERROR_MARKER = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
@@ -121,7 +123,7 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     """Seconds without progress after which the broker counts as unreachable, while
     connecting or waiting for an acknowledgement."""
     filter_socket: "Callable[[socket.socket], FilteredSocket] | None" = None
-    """Wraps the socket of a subscriber that must withstand floods."""
+    """Wraps the socket of a subscriber that must withstand floods. Its consumer may not block."""
 
 
 class ReceivedPacket(Struct, frozen=True, kw_only=True):
@@ -169,7 +171,8 @@ class MqttConnection:
         settings = self._settings
         properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
         properties.SessionExpiryInterval = settings.session_for
-        properties.ReceiveMaximum = settings.queue_max
+        # Beyond this number, a broker queues only a few messages of a burst and drops the rest.
+        properties.ReceiveMaximum = RECEIVE_MAXIMUM_MAX if self._filtered else settings.queue_max
         properties.MaximumPacketSize = settings.packet_max
         debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
         self._client.connect(
@@ -245,6 +248,7 @@ class MqttConnection:
             reason=reason,
             is_refusal=is_refusal,
             lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
+            is_client_id_refused=code == INVALID_CLIENT_ID_CODE,
         )
         self.ended.set_result(event)
         self._loop.remove_reader(self._descriptor)

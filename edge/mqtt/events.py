@@ -31,6 +31,9 @@ class Disconnected(Struct, frozen=True, kw_only=True):
     """
     lacks_mqtt5: bool = False
     """Whether the broker rejected the protocol version."""
+    is_client_id_refused: bool = False
+    is_unreachable: bool = False
+    """Whether the attempt failed before a connection was open."""
 
 
 class MqttMessage(Struct, frozen=True, kw_only=True):

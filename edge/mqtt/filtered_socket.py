@@ -17,7 +17,6 @@ class FilteredSocket(ReadSizeLimitedSocket):
         super().__init__(inner, read_max=FILL_BYTES)
         self.filter = flood_filter
         self._passed = bytearray()
-        flood_filter.reset_stream()
 
     def fill(self, now: float) -> bool:
         """Return whether there may be more to read. The end of the stream sets ``failure``."""
@@ -44,6 +43,13 @@ class FilteredSocket(ReadSizeLimitedSocket):
         content = bytes(self._passed[:size])
         del self._passed[:size]
         return content
+
+    def send(self, content: bytes | bytearray, /) -> int:
+        """Leave a closed connection for `fill` to find, after the broker's last messages."""
+        try:
+            return super().send(content)
+        except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
+            return len(content)
 
     def pending(self) -> int:
         """Return how many bytes `recv` has; the end of the stream counts as one."""

@@ -1,8 +1,11 @@
-"""Limits the rate of each topic in the byte stream of a QoS 0 subscription.
+"""Limits the rate of each topic in the byte stream of a subscription.
 
 A broker has one queue for each subscriber. If the subscriber read slowly, one flooding sensor
 would fill that queue, and the broker would drop the messages of all sensors. So the subscriber
 reads everything, and this filter discards the excess before paho, which is far slower, parses it.
+
+A QoS 1 message needs an acknowledgement, so it always passes. If there are too many, the subscriber
+must change to QoS 0.
 """
 
 from collections.abc import Callable
@@ -15,7 +18,13 @@ SHARED_BUDGET = 500
 MESSAGE_UNIT_BYTES = 4096
 """A larger message counts as several."""
 PROTECTED_TOPICS_MAX = 128
-PUBLISH_QOS_0 = (0x30, 0x31)  # the first byte, without and with the retain flag
+BACKLOG_BUDGET = 2000
+"""The QoS 1 and retained messages that may arrive at once. Mosquitto queues 1,000 by default."""
+BACKLOG_REFILL = 200
+"""Their sustained rate per second, which a slow board can still parse."""
+PACKET_TYPE_MASK = 0xF0
+PUBLISH = 0x30
+QOS_MASK = 0x06
 LENGTH_CONTINUES = 0x80
 LENGTH_BYTES_MAX = 4
 
@@ -23,12 +32,22 @@ LENGTH_BYTES_MAX = 4
 class FloodFilter:
     """Passes whole packets. The last message of a burst passes in the next period, if small."""
 
-    def __init__(self, packet_max: int, on_flood: Callable[[str], None]) -> None:
-        """``on_flood`` gets a topic that exceeds its budget, at most once in a period."""
+    def __init__(
+        self,
+        packet_max: int,
+        on_flood: Callable[[str], None],
+        on_overload: Callable[[], None] = lambda: None,
+    ) -> None:
+        """``on_flood`` gets a topic that exceeds its budget, at most once in a period.
+
+        ``on_overload`` is called for each QoS 1 message beyond the budget.
+        """
         self.is_limiting = False
         """Whether the current period has excess messages, so that `feed` must be called again."""
         self._packet_max = packet_max
         self._on_flood = on_flood
+        self._on_overload = on_overload
+        self._backlog_used = 0.0
         self._protected: dict[bytes, None] = {}
         self._incomplete = b""
         self._period_ends_at = 0.0
@@ -43,10 +62,11 @@ class FloodFilter:
         if len(self._protected) > PROTECTED_TOPICS_MAX:
             del self._protected[next(iter(self._protected))]
 
-    def reset_stream(self) -> None:
-        """Forget the bytes of the previous connection."""
-        self._incomplete = b""
-        self._deferred.clear()
+    def for_new_connection(self) -> "FloodFilter":
+        """Return a filter that shares only the protected topics with this one."""
+        new = FloodFilter(self._packet_max, self._on_flood, self._on_overload)
+        new._protected = self._protected
+        return new
 
     def feed(self, received: bytes, now: float) -> bytes:
         """Return the packets that pass; raise ValueError for one that is too large."""
@@ -56,7 +76,7 @@ class FloodFilter:
         while bounds := self._find_body(data, start):
             body, end = bounds
             packet = data[start:end]
-            if data[start] not in PUBLISH_QOS_0 or self._admit(packet, body - start):
+            if data[start] & PACKET_TYPE_MASK != PUBLISH or self._admit(packet, body - start):
                 passed.append(packet)
             start = end
         self._incomplete = data[start:]
@@ -67,6 +87,8 @@ class FloodFilter:
         self._deferred.clear()
         self._used.clear()
         self._shared_used = 0
+        elapsed = now - self._period_ends_at + PERIOD
+        self._backlog_used = max(0.0, self._backlog_used - elapsed * BACKLOG_REFILL)
         self._period_ends_at = now + PERIOD
         self.is_limiting = False
         return deferred
@@ -87,6 +109,9 @@ class FloodFilter:
 
     def _admit(self, packet: bytes, body: int) -> bool:
         topic = packet[body + 2 : body + 2 + int.from_bytes(packet[body : body + 2])]
+        if packet[0] != PUBLISH and self._admit_backlog(packet):
+            self._deferred.pop(topic, None)  # it is older
+            return True
         used = self._used.get(topic, 0)
         if used >= TOPIC_BUDGET:
             if len(packet) < MESSAGE_UNIT_BYTES:
@@ -100,4 +125,13 @@ class FloodFilter:
         if not self.is_limiting:
             self.is_limiting = True
             self._on_flood(topic.decode(errors="replace"))
+        return False
+
+    def _admit_backlog(self, packet: bytes) -> bool:
+        if self._backlog_used < BACKLOG_BUDGET:
+            self._backlog_used += 1 + len(packet) // MESSAGE_UNIT_BYTES
+            return True
+        if packet[0] & QOS_MASK:
+            self._on_overload()
+            return True
         return False

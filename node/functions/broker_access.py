@@ -2,7 +2,7 @@
 
 import asyncio
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from msgspec import Struct
 
@@ -10,6 +10,7 @@ from edge import tls
 from edge.errors import ConfigError, TrustError
 from edge.model.mqtt_trigger import MqttTriggerSource
 from edge.mqtt.connection import MqttLogin
+from node.functions.broker_password import AcceptedPassword
 
 MAX_PASSWORD_BYTES = 65_535
 """The longest password that MQTT allows."""
@@ -22,6 +23,7 @@ class BrokerAccess(Struct, kw_only=True):
     username: str = ""
     read_password: Callable[[], bytes] | None = None
     """Decrypts the secret that holds the password."""
+    accepted: AcceptedPassword | None = None
     ca_pem: str | None = None
     """The certificates to trust; None for the device's trust store."""
     has_clock: Callable[[], bool]
@@ -30,11 +32,18 @@ class BrokerAccess(Struct, kw_only=True):
     """Returns a time that has certainly passed."""
     _context: ssl.SSLContext | None = None
 
-    def login(self) -> MqttLogin | None:
+    def passwords(self) -> Iterator[bytes | None]:
+        """Yield the passwords to try: the newest, then the one that the broker last accepted."""
+        newest = self.read_password() if self.read_password else None
+        yield newest
+        if self.accepted and (previous := self.accepted.read()) not in {None, newest}:
+            yield previous
+
+    def login(self, password: bytes | None) -> MqttLogin | None:
         """Return the user name and password, or None for an anonymous connection."""
-        if self.read_password is None:
+        if password is None:
             return MqttLogin(username=self.username) if self.username else None
-        password = self.read_password().rstrip(b"\r\n")  # `echo` and editors add a newline
+        password = password.rstrip(b"\r\n")  # `echo` and editors add a newline
         if len(password) > MAX_PASSWORD_BYTES:
             problem = f"cannot use `password_secret`: it is longer than {MAX_PASSWORD_BYTES} bytes"
             raise ConfigError(f"{problem}; correct it with `edgectl secret set`")

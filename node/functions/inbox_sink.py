@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.mqtt.client import Disconnected, MqttClient, MqttMessage, MqttSettings, PublishResult
-from node.functions.mqtt_trigger import RETRY_INTERVAL
+from node.functions.reconnects import RETRY_INTERVAL
 from node.runs.inbox import FunctionInbox
 
 SESSION_EXPIRY = 7 * 86_400
@@ -51,6 +51,9 @@ class InboxSink(Struct, frozen=True, kw_only=True):
         if result is PublishResult.ACCEPTED:
             self.inbox.mark_topic_subscribed(topic)
         return result
+
+    async def wait_for_new_options(self) -> None:
+        await asyncio.Event().wait()
 
     async def put(self, message: MqttMessage) -> None:
         """Write a message to disk, retrying until it succeeds."""

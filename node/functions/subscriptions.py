@@ -12,6 +12,7 @@ from node.containers.replica import Replica
 from node.desired.agent import Agent
 from node.functions import broker_lookup
 from node.functions.broker_access import BrokerAccess
+from node.functions.broker_password import AcceptedPassword
 from node.functions.mqtt_trigger import MessageSink, MqttTrigger
 from node.network import permissions
 from node.network.manager import NetworkManager
@@ -50,10 +51,12 @@ class SubscriptionFactory(Struct, frozen=True):
         egress = partial(permissions.egress_policy, self.agent, replica)
         secret = f"{replica.deployment}/{entry.password_secret}"
         decrypt = partial(self.agent.device.decrypt_secret, secret)
+        accepted = AcceptedPassword(self.agent, replica, entry) if entry.password_secret else None
         access = BrokerAccess(
             source=source,
             username=entry.username,
             read_password=decrypt if entry.password_secret else None,
+            accepted=accepted,
             ca_pem=replica.workload.files.get(entry.ca_file, "") if entry.ca_file else None,
             has_clock=lambda: self.runs.now().has_clock,
             floor=self.runs.floor,
@@ -70,6 +73,7 @@ class SubscriptionFactory(Struct, frozen=True):
             ),
             route=lambda address, port: egress().permitted_endpoint(address, port),
             on_problem=on_problem,
+            routes=self.traffic,
         )
 
     def _services(self, replica: Replica) -> tuple[policy.ServiceRecord, ...]:

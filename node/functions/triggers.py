@@ -17,7 +17,7 @@ from edge.placement import ports
 from node.containers.config import run_files
 from node.containers.replica import Replica, TriggerMessage
 from node.desired.agent import Agent
-from node.functions import http_response
+from node.functions import broker_password, http_response
 from node.functions.inbox_sink import InboxSink
 from node.functions.subscriptions import AccessConfig, SubscriptionFactory
 from node.network.manager import NetworkManager
@@ -47,6 +47,7 @@ class FunctionTriggers(Struct, kw_only=True):
     """The event that the reconciler sets after each pass, so that the triggers are updated."""
     _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(default_factory=dict)
     _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
+    _password_files: set[str] | None = None
 
     async def run(self) -> None:
         """Start and stop triggers as functions change, until cancelled."""
@@ -69,6 +70,14 @@ class FunctionTriggers(Struct, kw_only=True):
                     task = group.create_task(self._run_trigger(wanted[slot]))
                     self._tasks[slot] = (self._config(wanted[slot]), task)
                 await self.changed.wait()
+                self._remove_unused_passwords()
+
+    def _remove_unused_passwords(self) -> None:
+        """This includes those of ``collect``, whose service is not loaded without a replica."""
+        needed = broker_password.needed_files(self.agent.replicas())
+        if needed != self._password_files:
+            self._password_files = needed
+            broker_password.keep_only(self.agent.device.store, needed)
 
     def _config(self, function: Replica) -> TriggerConfig:
         run = function.workload.run

@@ -1,6 +1,6 @@
 """Packs windows into batches that fit into one MQTT message each."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 
 import msgspec
@@ -9,7 +9,8 @@ from edge.telemetry.series import BATCH_MAX_BYTES, BatchSeries, SeriesBatch, Ser
 from node.readings.windows import SeriesWindow
 
 BATCH_HEADER_MAX_BYTES = 160
-_Points = dict[SeriesKey, list[tuple[int, float, float, float]]]
+RETAINED_MARK_MAX_BYTES = 25
+_Points = dict[SeriesKey, list[SeriesWindow]]
 
 
 def pack_batches(windows: Iterable[SeriesWindow]) -> Iterator[SeriesBatch]:
@@ -19,7 +20,7 @@ def pack_batches(windows: Iterable[SeriesWindow]) -> Iterator[SeriesBatch]:
         members = list(group)
         at = min(each.start for each in members)
         for points in _split_by_size(members, at):
-            series = tuple(_batch_series(key, each) for key, each in points.items())
+            series = tuple(_batch_series(key, each, at) for key, each in points.items())
             yield SeriesBatch(
                 id="", at=at, for_s=seconds, approximate=is_approximate, series=series
             )
@@ -29,23 +30,34 @@ def _batch_kind(window: SeriesWindow) -> tuple[int, bool]:
     return window.seconds, bool(window.boot)
 
 
-def _batch_series(key: SeriesKey, points: Iterable[tuple[int, float, float, float]]) -> BatchSeries:
-    return BatchSeries(of=key.source, sensor=key.sensor, name=key.name, points=tuple(points))
+def _batch_series(key: SeriesKey, windows: Sequence[SeriesWindow], at: int) -> BatchSeries:
+    return BatchSeries(
+        of=key.source,
+        sensor=key.sensor,
+        name=key.name,
+        points=tuple(_to_point(each, at) for each in windows),
+        retained=tuple(each.start - at for each in windows if each.is_retained),
+    )
+
+
+def _to_point(window: SeriesWindow, at: int) -> tuple[int, float, float, float]:
+    return window.start - at, window.low, window.last, window.high
 
 
 def _split_by_size(windows: Iterable[SeriesWindow], at: int) -> Iterator[_Points]:
     points: _Points = {}
     size = BATCH_HEADER_MAX_BYTES
     for key, group in groupby(windows, lambda each: each.key):
-        header_size = len(msgspec.json.encode(_batch_series(key, ()))) + 1
+        header_size = len(msgspec.json.encode(_batch_series(key, (), at))) + 1
         size += header_size
         for window in group:
-            point = (window.start - at, window.low, window.last, window.high)
-            point_size = len(msgspec.json.encode(point)) + 1
+            point_size = len(msgspec.json.encode(_to_point(window, at))) + 1
+            if window.is_retained:
+                point_size += RETAINED_MARK_MAX_BYTES
             size += point_size
             if size > BATCH_MAX_BYTES:
                 yield points
                 points = {}
                 size = BATCH_HEADER_MAX_BYTES + header_size + point_size
-            points.setdefault(key, []).append(point)
+            points.setdefault(key, []).append(window)
     yield points

@@ -1,25 +1,31 @@
 """Keeps an MQTT subscription for each ``collect`` entry of the replicas on this device."""
 
 import asyncio
-import zlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
+from edge.async_events import wait_for_event
 from edge.model import mqtt_trigger
 from edge.model.metrics import Collect
-from edge.services.egress import EgressPolicy, Endpoint
+from edge.services.egress import Endpoint
 from edge.telemetry import sources
+from edge.telemetry.series import SkippedTopic
+from node.containers.network.veth import ContainerEndpoint
 from node.containers.replica import Container, Replica
 from node.functions.broker_lookup import BrokerAddress
-from node.functions.mqtt_trigger import MqttTrigger
+from node.functions.mqtt_trigger import MqttTrigger, portable_client_id
 from node.functions.subscriptions import AccessConfig, SubscriptionFactory
 from node.lazy_service import OptionalService
+from node.network import permissions
 from node.network.nft_table import TEST_CONNECTION_MARK
-from node.readings.collect_sink import PROBLEMS, CollectProblem, ReadingSink
+from node.readings.broker_holds import BrokerHolds
+from node.readings.collect_sink import OLD_PASSWORD, PROBLEMS, CollectProblem, ReadingSink
 from node.readings.recorder import Reading
+
+HOLD_CHECK_INTERVAL = 1.0
 
 
 class _SubscriptionKey(NamedTuple):
@@ -27,23 +33,25 @@ class _SubscriptionKey(NamedTuple):
 
     source: str
     topic: str
-    login: tuple[str, str]
+    login: tuple[str, str, str]
     access: AccessConfig
+    process: str
+    """The process key of the broker, if it is a container of the replica itself."""
+
+
+class _Target(NamedTuple):
+    replica: Replica
+    container: Container | None
+    entries: list[Collect]
 
 
 class _Subscription(Struct):
+    replica: Replica
+    """The current revision, which may be newer than the task."""
     sink: ReadingSink
-    route: Callable[[str, int], Endpoint] = EgressPolicy().permitted_endpoint
-    """The egress policy of the current revision, which may be newer than the task."""
-    address: BrokerAddress | None = None
-    task: asyncio.Task[None] | None = None
-
-    def permitted_endpoint(self, address: str, port: int) -> Endpoint:
-        return self.route(address, port)
-
-    def stop(self) -> None:
-        if self.task:
-            self.task.cancel()
+    trigger: MqttTrigger
+    task: asyncio.Task[None]
+    has_answered: bool = False
 
 
 class ReadingCollector(Struct, OptionalService):
@@ -52,93 +60,150 @@ class ReadingCollector(Struct, OptionalService):
     factory: SubscriptionFactory
     record: Callable[[Sequence[Reading]], str]
     clock: Callable[[], float]
+    record_retained: Callable[[Sequence[Reading]], str] | None = None
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     _subscriptions: dict[_SubscriptionKey, _Subscription] = field(default_factory=dict)
+    _holds: BrokerHolds = field(default_factory=BrokerHolds)
 
     def wake(self) -> None:
         self._changed.set()
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow_containers())
             while True:
                 self._changed.clear()
                 self._reconcile(group)
-                await self._changed.wait()
+                self._release_clients()
+                self._report_problems()
+                timeout = HOLD_CHECK_INTERVAL if self._holds.by_address else None
+                await wait_for_event(self._changed, timeout)
+
+    def hold_clients(self, endpoint: ContainerEndpoint) -> None:
+        """Make the clients of a starting broker wait until its replica has subscribed."""
+        agent = self.factory.agent
+        own = (each for each in agent.replicas() if each.slot == endpoint.slot)
+        is_broker = any(_is_own_broker(e, entry) for e in own for entry in e.workload.collect)
+        if is_broker and endpoint.address:
+            self._holds.begin(endpoint.slot, endpoint.address, agent.observed, self.clock())
+            self.factory.traffic.hold_connections(frozenset(self._holds.by_address))
+            self.wake()
+
+    def skipped_topics(self) -> list[SkippedTopic]:
+        """Return the topics from which no subscription of their source has had a reading."""
+        reasons: dict[tuple[str, str], list[str]] = {}
+        for key, subscription in self._subscriptions.items():
+            for topic, reason in subscription.sink.topics.items():
+                reasons.setdefault((key.source, topic), []).append(reason)
+        return [SkippedTopic(*key, each[0]) for key, each in sorted(reasons.items()) if all(each)]
+
+    async def _follow_containers(self) -> None:
+        while True:
+            await self.factory.traffic.wait_for_routes()
+            self.wake()
 
     def _reconcile(self, group: asyncio.TaskGroup) -> None:
+        agent = self.factory.agent
         wanted = self._wanted_subscriptions()
+        slots = {each.slot for each in agent.replicas()}
+        # The broker of a replica that has left accepts messages until it stops.
+        running = (each for each in agent.observed.containers if each.is_running)
+        leaving = {each.process_key for each in running if each.slot not in slots}
         for key in self._subscriptions.keys() - wanted.keys():
-            self._subscriptions.pop(key).stop()
-        summaries: dict[CollectProblem, list[str]] = {problem: [] for problem in PROBLEMS}
-        for key, (replica, entries) in wanted.items():
+            if key.process not in leaving:
+                self._subscriptions.pop(key).task.cancel()
+        for key, target in wanted.items():
             if key not in self._subscriptions:
-                sink = ReadingSink(key.source, entries[0], self.record, self.clock)
-                self._subscriptions[key] = _Subscription(sink)
-            subscription = self._subscriptions[key]
-            sink = subscription.sink
-            sink.set_paths([entry.values for entry in entries])
-            _follow_broker(subscription, self._create_trigger(key, replica, entries[0]), group)
-            for problem, summary in sink.current_problems(replica.workload.stale_after).items():
-                summaries[problem].append(summary)
+                self._subscriptions[key] = self._subscribe(key, target, group)
+            self._subscriptions[key].replica = target.replica
+            self._subscriptions[key].sink.set_paths([entry.values for entry in target.entries])
+
+    def _release_clients(self) -> None:
+        connecting = {key.process for key, e in self._subscriptions.items() if not e.has_answered}
+        self._holds.release(self.factory.agent.observed, connecting, self.clock())
+        self.factory.traffic.hold_connections(frozenset(self._holds.by_address))
+
+    def _report_problems(self) -> None:
+        summaries: dict[CollectProblem, set[str]] = {problem: set() for problem in PROBLEMS}
+        for key, subscription in self._subscriptions.items():
+            stale_after = subscription.replica.workload.stale_after
+            for problem, summary in subscription.sink.current_problems(stale_after).items():
+                summaries[problem].add(summary)
+            if (password := subscription.trigger.access.accepted) and password.warning:
+                summaries[OLD_PASSWORD].add(f"{key.source}: {password.warning}")
         problems = self.factory.agent.problems
         for (kind, advice, is_notice), texts in summaries.items():
             if texts:
-                problems.report(kind, "; ".join(texts), advice, is_limitation=is_notice)
+                problems.report(kind, "; ".join(sorted(texts)), advice, is_limitation=is_notice)
             else:
                 problems.resolve(kind)
 
-    def _wanted_subscriptions(self) -> dict[_SubscriptionKey, tuple[Replica, list[Collect]]]:
+    def _wanted_subscriptions(self) -> dict[_SubscriptionKey, _Target]:
         agent = self.factory.agent
-        wanted: dict[_SubscriptionKey, tuple[Replica, list[Collect]]] = {}
+        wanted: dict[_SubscriptionKey, _Target] = {}
         for replica in agent.replicas():
-            for entry in replica.workload.collect:
-                is_own = _is_own_broker(replica, entry)
-                if is_own and not _oldest_container(replica, agent.observed.containers):
-                    continue  # the replica's status explains why it does not run
+            for entry, container in _find_brokers(replica, agent.observed.containers):
                 key = _SubscriptionKey(
                     sources.replica_source(replica.slot, replica.workload, agent.device.name),
                     entry.topic,
-                    (entry.username, entry.password_secret),
+                    (entry.username, entry.password_secret, entry.ca_file),
                     self.factory.access_config(replica, entry),
+                    container.process_key if container else "",
                 )
-                _, entries = wanted.setdefault(key, (replica, []))
+                same_session = (e for e in wanted if e._replace(access=key.access) == key)
+                key = next(same_session, key)  # two connections would disconnect each other
+                entries = wanted.setdefault(key, _Target(replica, container, [])).entries
                 if entry not in entries:  # numbered replicas share their source
                     entries.append(entry)
         return wanted
 
-    def _create_trigger(
-        self, key: _SubscriptionKey, replica: Replica, entry: Collect
-    ) -> MqttTrigger:
-        sink = self._subscriptions[key].sink
-        trigger = self.factory.create(replica, entry, sink, sink.set_failure)
-        suffix = zlib.crc32(repr(key).encode())
-        trigger = replace(trigger, client_id=f"{trigger.client_id} collect {suffix:08x}")
-        container = _oldest_container(replica, self.factory.agent.observed.containers)
-        if not (container and container.address and _is_own_broker(replica, entry)):
-            return trigger
-        # The service name could lead to another replica, and only after its first health check.
-        port = trigger.access.source.port
-        targets = {e.host: e.container for e in container.service_ports if e.protocol == "tcp"}
-        address = BrokerAddress(container.address, targets.get(port, port), TEST_CONNECTION_MARK)
-        return replace(trigger, locate_broker=lambda: address)
+    def _subscribe(
+        self, key: _SubscriptionKey, target: _Target, group: asyncio.TaskGroup
+    ) -> _Subscription:
+        agent = self.factory.agent
+        replica, container, entries = target
+        sink = ReadingSink(key.source, entries[0], self.record, self.clock, self.record_retained)
+        trigger = self.factory.create(replica, entries[0], sink, sink.set_failure)
+        # Without the device's name, so that a standby resumes the session after a failover.
+        owner = replica.slot if container else key.source
+        identity = (agent.ledger.anchor, owner, key.topic, *key.login)
+        trigger.client_id = portable_client_id("tutticollect", repr(identity))
+        if container:
+            # The service name could lead to another replica, and only after its first health check.
+            trigger.locate_broker = partial(_direct_address, container, trigger.access.source.port)
+            trigger.routes = None
+            # Beside a running broker, the retained messages of a new one are an outdated copy.
+            topics = {(e.replica.slot, k.topic) for k, e in self._subscriptions.items()}
+            is_held = container.address in self._holds.by_address
+            sink.has_gap = not (is_held and (replica.slot, key.topic) in topics)
+        subscription = _Subscription(replica, sink, trigger, group.create_task(trigger.run()))
+        trigger.route = partial(self._permitted_endpoint, subscription)
+        trigger.on_answer = partial(self._mark_answered, subscription)
+        return subscription
+
+    def _permitted_endpoint(self, subscription: _Subscription, address: str, port: int) -> Endpoint:
+        policy = permissions.egress_policy(self.factory.agent, subscription.replica)
+        return policy.permitted_endpoint(address, port)
+
+    def _mark_answered(self, subscription: _Subscription) -> None:
+        subscription.has_answered = True
+        self.wake()
 
 
-def _follow_broker(
-    subscription: _Subscription, trigger: MqttTrigger, group: asyncio.TaskGroup
-) -> None:
-    """Start the subscription, or restart it if its broker has moved.
+def _find_brokers(
+    replica: Replica, containers: Sequence[Container]
+) -> Iterator[tuple[Collect, Container | None]]:
+    """Yield each entry with each container to connect to directly, or with None.
 
-    A connection to a dead device would otherwise last until its keepalive fails.
+    During an update, sensors are connected to both the old and the new container.
     """
-    located = trigger.locate_broker()
-    address = subscription.address if isinstance(located, str) else located
-    has_moved = subscription.address not in {None, address}
-    subscription.address = address
-    subscription.route = trigger.route
-    if has_moved or subscription.task is None:
-        subscription.stop()
-        trigger = replace(trigger, route=subscription.permitted_endpoint)
-        subscription.task = group.create_task(trigger.run())
+    for entry in replica.workload.collect:
+        if not _is_own_broker(replica, entry):
+            yield entry, None
+            continue
+        for container in containers:
+            if container.slot == replica.slot and container.is_running:
+                yield entry, container if container.address else None
 
 
 def _is_own_broker(replica: Replica, entry: Collect) -> bool:
@@ -146,7 +211,6 @@ def _is_own_broker(replica: Replica, entry: Collect) -> bool:
     return host in {replica.workload.name, *replica.workload.aliases}
 
 
-def _oldest_container(replica: Replica, containers: Iterable[Container]) -> Container | None:
-    """During an update, the sensors stay connected to the old container until it stops."""
-    running = (each for each in containers if each.slot == replica.slot and each.is_running)
-    return min(running, key=lambda each: each.version, default=None)
+def _direct_address(container: Container, port: int) -> BrokerAddress:
+    targets = {e.host: e.container for e in container.service_ports if e.protocol == "tcp"}
+    return BrokerAddress(container.address, targets.get(port, port), TEST_CONNECTION_MARK)

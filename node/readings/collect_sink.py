@@ -1,7 +1,7 @@
 """Turns the messages of one ``collect`` entry into readings, and tracks what goes wrong."""
 
+import asyncio
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -19,6 +19,12 @@ from node.readings.recorder import Reading
 PACKET_MAX = 64 * KIB
 """The broker discards larger messages, such as Zigbee2MQTT's list of devices."""
 QUEUE_MAX = 256
+SESSION_EXPIRY = 600
+"""Seconds for which the broker queues messages. It is short, as they get the time of receipt."""
+FLOOD_PAUSE = MINUTE
+"""Seconds without a flood until the subscription returns to QoS 1."""
+TOPICS_MAX = 256
+TOPIC_LENGTH_MAX = 200
 CONNECTION_GRACE = MINUTE
 """Seconds for which a broker may be unavailable, as in a restart, before that is a fault."""
 
@@ -38,11 +44,16 @@ REFUSED = CollectProblem(
     "collect-refused", "check the sensor, or narrow the topic in `collect`", is_notice=False
 )
 UNREADABLE = CollectProblem("collect-unreadable", "check the sensor, and `values` in `collect`")
-UNMATCHED = CollectProblem("collect-unmatched", "check `topic` and `values` in `collect`")
+UNMATCHED = CollectProblem(
+    "collect-unmatched", "check `topic` and `values`; see `edgectl metrics DEPLOYMENT --skipped`"
+)
 FLOODED = CollectProblem(
     "collect-flooded", f"make each sensor send at most {TOPIC_BUDGET} messages a second"
 )
-PROBLEMS = (DISCONNECTED, REFUSED, UNREADABLE, UNMATCHED, FLOODED)
+OLD_PASSWORD = CollectProblem(
+    "collect-password", "give the broker the new password, and reload or restart it"
+)
+PROBLEMS = (DISCONNECTED, REFUSED, UNREADABLE, UNMATCHED, FLOODED, OLD_PASSWORD)
 
 
 class _Incident(NamedTuple):
@@ -52,10 +63,7 @@ class _Incident(NamedTuple):
 
 
 class ReadingSink:
-    """The `MessageSink` of ``collect``.
-
-    A reading has the time of its receipt, so the session is clean and nothing is queued.
-    """
+    """The `MessageSink` of ``collect``."""
 
     def __init__(
         self,
@@ -63,12 +71,21 @@ class ReadingSink:
         entry: Collect,
         record: Callable[[Sequence[Reading]], str],
         clock: Callable[[], float],
+        record_retained: Callable[[Sequence[Reading]], str] | None = None,
     ) -> None:
+        self.has_gap = True
+        """Whether messages may have been missed before the next connection."""
+        self.topics: dict[str, str] = {}
+        """Recent topics → why none of their messages gave a reading, or ""."""
         self._source = source
         self._topic = mqtt_trigger.parse_trigger_url(entry.topic).topic
         self._record = record
         self._clock = clock
-        self._filter = FloodFilter(PACKET_MAX, self._note_flood)
+        self._record_retained = record_retained
+        self._overloaded = asyncio.Event()
+        self._flooded_at = 0.0
+        self._qos = 1
+        self._filter = FloodFilter(PACKET_MAX, self._note_flood, self._overloaded.set)
         self._failure = ""
         self._failed_at = 0.0
         self._incidents: dict[CollectProblem, _Incident] = {}
@@ -82,6 +99,7 @@ class ReadingSink:
             self._unmatched = {name for values in paths for name in values}
             self._listening_since = self._clock()
             self._incidents.clear()
+            self.topics.clear()
 
     def set_failure(self, reason: str) -> None:
         """Note why there is no subscription, or "" once there is one."""
@@ -91,28 +109,74 @@ class ReadingSink:
         self._listening_since = self._clock()
 
     async def prepare_session(self, settings: MqttSettings) -> MqttSettings:
-        wrap = partial(FilteredSocket, flood_filter=self._filter)
-        return replace(settings, packet_max=PACKET_MAX, queue_max=QUEUE_MAX, filter_socket=wrap)
+        return replace(
+            settings,
+            clean_start=False,
+            session_for=SESSION_EXPIRY,
+            receives_retained=self.has_gap,
+            packet_max=PACKET_MAX,
+            queue_max=QUEUE_MAX,
+            filter_socket=lambda opened: FilteredSocket(opened, self._filter.for_new_connection()),
+        )
 
     async def subscribe(self, broker: MqttClient, topic: str, **_: bool) -> PublishResult:
-        return await broker.replace_subscription(topic, "", qos=0)
+        self.has_gap = True
+        return await broker.replace_subscription(topic, "", qos=self._qos)
+
+    async def wait_for_new_options(self) -> None:
+        """Use QoS 0 during a flood, so that the filter can discard it."""
+        if self._qos:
+            await self._overloaded.wait()
+            self._flooded_at = self._clock()
+            self._qos = 0
+            return
+        while (ends_at := self._flooded_at + FLOOD_PAUSE) > self._clock():
+            remaining = ends_at - self._clock()
+            await asyncio.sleep(remaining)
+        self._overloaded.clear()
+        self._qos = 1
 
     async def put(self, message: MqttMessage) -> None:
-        for paths in self._paths:
-            for name, value in collect_payloads.extract_values(message.payload, paths).items():
+        topic = message.topic
+        try:
+            extracted = [collect_payloads.extract_values(message.payload, e) for e in self._paths]
+        except ValueError:
+            self._skip(message, UNREADABLE, "the message is invalid JSON")
+            return
+        if message.payload and not any(extracted):
+            self._note_topic(topic, "the message has none of the fields in `values`")
+        for values in extracted:
+            for name, value in values.items():
                 self._unmatched.discard(name)
-                self._record_value(message.topic, name, value)
+                self._record_value(message, name, value)
 
-    def _record_value(self, topic: str, name: str, value: float | None) -> None:
-        sensor = collect_payloads.sensor_name(self._topic, topic)
+    def _record_value(self, message: MqttMessage, name: str, value: float | None) -> None:
+        key = SeriesKey(
+            self._source, collect_payloads.sensor_name(self._topic, message.topic), name
+        )
+        record = self._record_retained if message.retain else self._record
         if value is None:
-            self._note(UNREADABLE, f"{name} in {topic:.100} is not a number")
-        elif refusal := self._record([Reading(SeriesKey(self._source, sensor, name), value)]):
-            self._note(REFUSED, f"cannot record {topic:.100}: {refusal}")
+            self._skip(message, UNREADABLE, f"the value for {name} is not a number")
+        elif record and (refusal := record([Reading(key, value)])):
+            self._skip(message, REFUSED, refusal)
         else:
-            self._filter.protect(topic)
+            self._filter.protect(message.topic)
+            self._note_topic(message.topic, "")
+
+    def _skip(self, message: MqttMessage, problem: CollectProblem, reason: str) -> None:
+        self._note_topic(message.topic, reason)
+        if problem is REFUSED or not message.retain:  # its sensor may be long gone
+            self._note(problem, f"cannot record {message.topic:.100}: {reason}")
+
+    def _note_topic(self, topic: str, reason: str) -> None:
+        topic = topic[:TOPIC_LENGTH_MAX]
+        has_had_reading = self.topics.pop(topic, None) == ""
+        self.topics[topic] = "" if has_had_reading else reason
+        if len(self.topics) > TOPICS_MAX:
+            del self.topics[next(iter(self.topics))]
 
     def _note_flood(self, topic: str) -> None:
+        self._flooded_at = self._clock()
         self._note(FLOODED, f"messages of {topic:.100} arrive too fast, and some are skipped")
 
     def _note(self, problem: CollectProblem, example: str) -> None:

@@ -5,13 +5,20 @@ starts each ``for`` again. Only the hub checks backdated readings and ``missing_
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import Workload
-from edge.telemetry.excursions import Excursion, ExcursionTracker, format_series, matching_limits
+from edge.telemetry.excursions import (
+    Excursion,
+    ExcursionTracker,
+    format_series,
+    matching_limits,
+    matching_rules,
+)
 from edge.telemetry.series import SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
 from edge.units import MINUTE
 from node.readings import windows
@@ -80,6 +87,8 @@ class LocalAlerts:
         self._reset_after_clock_step()
         has_new_rules = workloads != self._workloads
         self._workloads = workloads
+        if has_new_rules:  # a full device looks up all its series for each refused reading
+            self._pipeline.recorder.find_rule = lru_cache(WATCHED_SERIES_MAX)(self._find_rule)
         until = self._pipeline.sender.closed_until()
         for key, series in self._series.items():
             if until > series.closed_until:
@@ -109,6 +118,10 @@ class LocalAlerts:
             if key.source == source and not each.ended_at
         ]
         return msgspec.json.encode(alerts)
+
+    def _find_rule(self, key: SeriesKey) -> str:
+        workload = self._workloads.get(key.source)
+        return next((name for name, _ in matching_rules(workload, key)), "") if workload else ""
 
     def _add_readings(self, readings: Sequence[Reading]) -> None:
         self._reset_after_clock_step()

@@ -4,6 +4,7 @@ from random import Random
 from typing import Protocol
 
 from edge.mqtt.events import PublishResult
+from edge.telemetry.excursions import format_series
 from edge.units import HOUR, MINUTE, format_exact_duration
 from node.device.problems import DeviceProblems
 from node.readings.recorder import TOO_MANY_SERIES, Recorder
@@ -14,7 +15,7 @@ from node.readings.store import ReadingStore
 UNANSWERED_NOTICE_DELAY = 2 * MINUTE
 PROBLEM_REPORTED_FOR = HOUR
 """How long a past loss or refusal stays in the status report."""
-FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool"})
+FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool", "metrics-rule-refused"})
 """The problems that raise an alert, unless the hub is too old to store the readings anyway."""
 
 
@@ -105,6 +106,11 @@ class ReadingPipeline:
         refused_at = self.recorder.series_refused_at
         is_recent = refused_at is not None and uptime < refused_at + PROBLEM_REPORTED_FOR
         self._set_problem("metrics-series", summary, advice, is_active=is_recent)
+
+        if key := next(iter(self.recorder.refused_with_rule), None):
+            rule = self.recorder.find_rule(key)
+            summary = f"alert rule {rule} cannot check {format_series(key)}: {TOO_MANY_SERIES}"
+        self._set_problem("metrics-rule-refused", summary, advice, is_active=key is not None)
 
     def _explain_missing_answer(self) -> tuple[str, str]:
         if not self._uplink.accepts_series:

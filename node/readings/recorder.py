@@ -3,6 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from edge.telemetry.series import SENSOR_NAME_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, is_sensor_name
 from edge.units import DAY, HOUR, MINUTE
 from node.readings import schedule
@@ -43,6 +45,10 @@ class Recorder:
         """Each is called with the accepted readings, whose ``at`` is by `clock`."""
         self.series_refused_at: float | None = None
         """The uptime when a reading was last refused because of the limit on series."""
+        self.find_rule: Callable[[SeriesKey], str] = lambda _: ""
+        """Returns the name of an alert rule for a series, or ""."""
+        self.refused_with_rule: dict[SeriesKey, float] = {}
+        """The refused series that have a rule, with the uptime of their last refusal."""
         self._store = store
         self._budget = budget
         self._series: dict[SeriesKey, SeriesUsage] = {}
@@ -58,7 +64,7 @@ class Recorder:
     def sources(self) -> set[str]:
         return {key.source for key in self._series}
 
-    def record(self, readings: Sequence[Reading]) -> str:
+    def record(self, readings: Sequence[Reading], *, is_retained: bool = False) -> str:
         """Store all readings and return "", or store none and return the reason."""
         timed = []
         for reading in readings:
@@ -74,6 +80,8 @@ class Recorder:
             self.series_refused_at = self.clock.sources.uptime()
             return TOO_MANY_SERIES
         added = [self._to_window(*each) for each in timed]
+        if is_retained:
+            added = [replace(each, is_retained=True) for each in added]
         self._charge_new_windows(added)
         self._store.add(added)
         for listener in self.listeners:
@@ -82,6 +90,9 @@ class Recorder:
 
     def update_schedule(self) -> None:
         self._forget_series(silent_for=DAY)
+        oldest = self.clock.sources.uptime() - HOUR
+        refusals = self.refused_with_rule.items()
+        self.refused_with_rule = {k: at for k, at in refusals if at > oldest and self.find_rule(k)}
         self._budget.update(self._series.values(), self.clock.sources.uptime())
 
     def _has_room_at(self, at: float) -> bool:
@@ -93,13 +104,20 @@ class Recorder:
     def _admit_series(self, readings: Sequence[Reading]) -> bool:
         keys = {each.key for each in readings}
         has_new = not keys <= self._series.keys()
+        with_rule = next(filter(self.find_rule, sorted(keys)), None)
         if has_new and len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
             self._forget_series(silent_for=HOUR)
             self._evict_one_off_series(keys)
+            if with_rule:
+                self._evict_series_without_rule(keys)
             if len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
+                if with_rule:
+                    self._note_refusal(with_rule)
                 return False
         for reading in readings:
             self._track_series(reading.key, float(reading.value))
+            self._series[reading.key].posted_with = with_rule
+            self.refused_with_rule.pop(reading.key, None)
         if has_new:
             self.update_schedule()
         return True
@@ -121,6 +139,22 @@ class Recorder:
             self._next_eviction_at = uptime + excess * EVICTION_PAUSE
             for key in evictable[:excess]:
                 del self._series[key]
+
+    def _evict_series_without_rule(self, needed: set[SeriesKey]) -> None:
+        """Make room at the cost of the newest series, which have the shortest history."""
+        excess = len(needed | self._series.keys()) - SERIES_PER_DEVICE_MAX
+        evictable = [
+            key
+            for key, usage in self._series.items()
+            if key not in needed and not self.find_rule(usage.posted_with or key)
+        ]
+        if 0 < excess <= len(evictable):
+            for key in evictable[-excess:]:
+                del self._series[key]
+
+    def _note_refusal(self, key: SeriesKey) -> None:
+        if key in self.refused_with_rule or len(self.refused_with_rule) < SERIES_PER_DEVICE_MAX:
+            self.refused_with_rule[key] = self.clock.sources.uptime()
 
     def _track_series(self, key: SeriesKey, value: float) -> None:
         uptime = self.clock.sources.uptime()

@@ -58,6 +58,8 @@ class SeriesUsage(Struct, kw_only=True):
     """The seconds of the newest window."""
     is_recurring: bool = False
     """Whether it has had another reading, at least a second after its first."""
+    posted_with: SeriesKey | None = None
+    """A series with an alert rule whose post would be refused without this series."""
 
 
 class SeriesBudget:

@@ -12,6 +12,7 @@ from node.desired.agent import Agent
 from node.lazy_service import OptionalService
 from node.readings import posts
 from node.readings.clock import ClockSources
+from node.readings.last_values import LastValues
 from node.readings.local_alerts import LocalAlerts
 from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import TOO_MANY_BACKDATED, Reading
@@ -51,6 +52,7 @@ class ReadingsService(OptionalService):
         budget = SeriesBudget(settings.uplink_profile, bandwidth, uptime())
         self._pipeline = ReadingPipeline(store, budget, uplink, agent.problems, rng)
         self.recorder = self._pipeline.recorder
+        self.collected = LastValues(self.recorder, settings)
         self.sender = self._pipeline.sender
         self._alerts = LocalAlerts(self._pipeline, agent.emit_event)
         self._agent = agent
@@ -70,12 +72,14 @@ class ReadingsService(OptionalService):
     def wake(self) -> None:
         """Save here and not in `run`, which a stalled link can block."""
         self._pipeline.maintain()
+        self.collected.save_if_due()
         self.sender.set_departed_sources(self._find_departed_sources())
         self._update_alerts()
         self._send_due.set()
 
     def close(self) -> None:
         self._pipeline.store.close()
+        self.collected.save()
 
     def record_array(self, workload: str, body: bytes) -> ErrorResponse | None:
         """Record a posted array; ``workload`` is ``deployment/workload``."""
@@ -98,7 +102,9 @@ class ReadingsService(OptionalService):
             Reading(SeriesKey(source, "", name.removeprefix(keys.CUSTOM_METRIC_PREFIX)), value)
             for name, value in metrics.items()
         ]
-        if self.recorder.record(readings):
+        # Together with a series that has a rule, the others would share its precedence.
+        has_rule = any(self.recorder.find_rule(each.key) for each in readings)
+        if has_rule or self.recorder.record(readings):
             for reading in readings:
                 self.recorder.record([reading])
 

@@ -24,6 +24,8 @@ class SeriesWindow(Struct, frozen=True, array_like=True, gc=False):
     count: int = 1
     boot: str = ""
     """The name of the boot, if the time is an estimate."""
+    is_retained: bool = False
+    """Whether all its readings come from retained MQTT messages."""
 
     @property
     def start(self) -> int:
@@ -68,4 +70,5 @@ def _merge(first: SeriesWindow, second: SeriesWindow) -> SeriesWindow:
     if aggregation_of(first.key) == "mean":
         mean = (first.last * first.count + second.last * second.count) / count
         last = min(high, max(low, mean))  # rounding must not put it beyond the extremes
-    return replace(newer, low=low, last=last, high=high, count=count)
+    is_retained = first.is_retained and second.is_retained
+    return replace(newer, low=low, last=last, high=high, count=count, is_retained=is_retained)

@@ -80,7 +80,7 @@ def broker_node(lab: Lab) -> str:
 
 def connections(lab: Lab, node: str) -> list[str]:
     log = lab.run(node, "podman logs $(podman ps -q -f name=cold_mqtt) 2>&1 || true")
-    return [line for line in log.splitlines() if "connected from" in line and " collect " in line]
+    return [line for line in log.splitlines() if "connected from" in line and "collect" in line]
 
 
 def publish(lab: Lab, node: str, topic: str, payload: str, options: str = "-q 1") -> None:
@@ -88,12 +88,7 @@ def publish(lab: Lab, node: str, topic: str, payload: str, options: str = "-q 1"
 
 
 def wait_for_broker(lab: Lab, node: str) -> None:
-    wait(
-        lambda: any("cold/mqtt" in e for e in connections(lab, node)),
-        "a subscription",
-        within=90,
-        every=1,
-    )
+    wait(lambda: connections(lab, node), "a subscription", within=90, every=1)
 
 
 def wait_for_sensors(lab: Lab, target: str, *sensors: str) -> None:
@@ -108,7 +103,7 @@ def test_floods_cost_no_lease_heartbeat_or_memory(lab: Lab) -> None:
     (replica,) = lab.rows("ps", "flooded")
     node = replica["node"]
     container = lab.containers(node, "flooded")
-    wait(lambda: " collect " in lab.run(node, f"podman logs {container[0]} 2>&1"), "a subscription")
+    wait(lambda: "collect" in lab.run(node, f"podman logs {container[0]} 2>&1"), "a subscription")
     daemon = manual_node.daemon(lab, node)
     before = resident_bytes(daemon)
     for kind, make_flood in FLOODS.items():

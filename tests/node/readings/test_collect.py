@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from edge import envelope
 from edge.model import Health
 from edge.model.metrics import Collect
 from node.functions.subscriptions import SubscriptionFactory
@@ -15,21 +14,12 @@ from node.network import permissions
 from node.readings.collect import ReadingCollector
 from tests.integration.test_collect_messages import send
 from tests.integration.test_runs_messages import is_listening, mosquitto
-from tests.node.desired.test_agent import agent, assigned, folder
-from tests.support import builders as a
+from tests.node.desired.test_agent import agent, folder
 from tests.support.broker_site import HOST, eventually, free_port
+from tests.support.collecting_device import deploy, idle_network
 from tests.support.mqtt_packets import publish
 
 __all__ = ["folder"]
-
-
-def deploy(device, version, **settings):
-    revision = a.deployment("web", version, workloads=(a.workload(**settings),))
-    assignment = assigned(device, a.place("web/web.1", version=version), seq=version)
-    device.receive(envelope.bundle([a.signed(revision), assignment]))
-    (replica,) = device.replicas()
-    assert replica.version == version
-    return replica
 
 
 def test_malformed_topic_is_refused_while_decoding():
@@ -48,7 +38,7 @@ async def test_subscription_connects_with_the_rights_of_the_current_revision(fol
     device = agent(folder)
     port = free_port()
     collect = (Collect(f"mqtt://{HOST}:{port}/+", {"t": "."}),)
-    network = SimpleNamespace(container_info=lambda _: SimpleNamespace(table={}))
+    network = idle_network()
     factory = SubscriptionFactory(device, SimpleNamespace(floor=time.time), network)
     readings = []
     collector = ReadingCollector(factory, lambda new: readings.extend(new) or "", time.monotonic)

@@ -4,6 +4,7 @@ import pytest
 
 from edge.model.metrics import Collect
 from edge.mqtt.events import MqttMessage
+from edge.telemetry.series import is_sensor_name
 from node.readings import collect_payloads, collect_sink
 from node.readings.collect_sink import ReadingSink
 
@@ -65,7 +66,15 @@ async def test_wildcards_name_the_sensor(pattern, topic, sensor):
         (b"true", ".", 1),
         (b"close", ".", 0),
         (b'{"id":100,"tC":null,"errors":["read"]}', "tC", None),
-        (b'{"t":2', "t", None),
+        (b'{"ENERGY":{"Power":61}}', "ENERGY.Power.0", 61),
+        (b'{"t":7.5,"h":NaN,"p":-inf,"q":nan,"r":Infinity}', "t", 7.5),
+        (b'{"t":7.5,"h":1e999}', "t", 7.5),
+        (b'{"a\\"":nan,"info":7.5}', "info", 7.5),
+        (b'{"t":7.5}\0', "t", 7.5),
+        (b"7.5\0", ".", 7.5),
+        (b'\xef\xbb\xbf{"t":7.5}', "t", 7.5),
+        (b'{"t":7.5,"unit":"\xb0C"}', "t", 7.5),
+        (b'{"t":NaN}', "t", None),
         *((text, ".", None) for text in (b"nan", b"1e999", b"21,5", b"1_2", b"\xff", b"9" * 30)),
         pytest.param(b"[" * 60_000, ".", None, id="nested"),
     ],
@@ -109,3 +118,27 @@ def test_only_a_lasting_disconnection_is_a_fault():
     assert subscriber.problems(40).keys() == {collect_sink.DISCONNECTED}
     subscriber.sink.set_failure("")
     assert not subscriber.problems()
+
+
+async def test_broken_message_is_called_invalid_json():
+    subscriber = Subscriber()
+    await subscriber.receive("z/fridge", b'{"temperature":2')
+    assert "JSON" in subscriber.problems()[collect_sink.UNREADABLE]
+    assert not subscriber.readings
+
+
+async def test_long_topics_get_valid_and_distinct_names():
+    subscriber = Subscriber("#", ".")
+    for middle in ("1", "2", "\t"):
+        await subscriber.receive(f"axis/{'a' * 40}/{middle}/{'b' * 40}/motion", b"1")
+    names = {each.key.sensor for each in subscriber.readings}
+    assert len(names) == 3
+    assert all(is_sensor_name(e) and e.startswith("axis/") and e.endswith("/motion") for e in names)
+
+
+async def test_one_matching_sensor_hides_no_skipped_topic():
+    subscriber = Subscriber()
+    await subscriber.receive("z/fridge", b'{"temperature":4}')
+    for topic in ("z/fridge", "z/lamp"):
+        await subscriber.receive(topic, LAMP)
+    assert [topic for topic, reason in subscriber.sink.topics.items() if reason] == ["z/lamp"]

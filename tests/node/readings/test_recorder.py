@@ -79,3 +79,13 @@ async def test_suffixes_keep_their_meaning_and_nothing_is_rounded(tmp_path):
 )
 def test_malformed_array_is_refused(body):
     assert isinstance(posts.parse_readings(body, KEY.source), str)
+
+
+async def test_hub_learns_which_points_are_only_retained_messages(tmp_path):
+    device = SensorDevice(tmp_path)
+    device.record([Reading(KEY, 1), Reading(series_key(1), 1)], is_retained=True)
+    device.record([Reading(KEY, 2)])
+    device.reboot()
+    await device.run(180)
+    sent = {each.key: each.retained for batch in device.hub.received for each in batch.series}
+    assert sent == {KEY: (), series_key(1): (0,)}
