@@ -12,8 +12,8 @@ from edge.ctl import options
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
 from edge.ctl.options import TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
-from edge.ctl.output import series, terminal
-from edge.ctl.output.exits import not_found
+from edge.ctl.output import series, tables, terminal
+from edge.ctl.output.exits import ExitCode, not_found
 from edge.telemetry.excursions import matches_sensor
 from edge.text_utils import join_truncated
 from edge.units import DAY
@@ -75,12 +75,15 @@ def metrics() -> None:
 @target_argument
 @sensor_option
 @metric_option
+@click.option("--skipped", is_flag=True, help="List the MQTT topics that gave no reading instead.")
 @global_options
-def list_series(opts: GlobalOptions, /, **selection: str | None) -> None:
+def list_series(opts: GlobalOptions, /, skipped: bool, **selection: str | None) -> int:
     """List the current value and state of each series.
 
     AGE counts from the start of the newest aggregation window.
     """
+    if skipped:
+        return _list_skipped_topics(opts, SeriesSelection(**selection))
     with open_fleet(opts.context) as fleet:
         rows = SeriesSelection(**selection).fetch(fleet.hub)
     if rows or opts.is_json:
@@ -89,6 +92,24 @@ def list_series(opts: GlobalOptions, /, **selection: str | None) -> None:
         terminal.print_message(
             "No metrics yet. Workloads record them with `collect` or `telemetry`."
         )
+    return ExitCode.OK
+
+
+def _list_skipped_topics(opts: GlobalOptions, selection: SeriesSelection) -> int:
+    from edge.ctl.remote import skipped_topics
+
+    if not selection.target or selection.sensor or selection.metric:
+        raise click.UsageError("--skipped needs a TARGET, and no --sensor or --metric")
+    with open_fleet(opts.context) as fleet:
+        topics, errors = skipped_topics.fetch_skipped_topics(fleet, selection.target)
+    if topics or opts.is_json:
+        lines = ((each.source, each.topic, each.reason) for each in topics)
+        opts.print_result(topics, tables.format_table(("SOURCE", "TOPIC", "REASON"), lines))
+    elif not errors:
+        terminal.print_message("No skipped topics. Topics outside the filter are not received.")
+    for node, error in sorted(errors.items()):
+        terminal.print_message(f"cannot query {node}: {error}")
+    return ExitCode.FAILURE if errors else ExitCode.OK
 
 
 @metrics.command()

@@ -1,0 +1,51 @@
+"""Asks devices which MQTT topics have given ``collect`` no reading."""
+
+import msgspec
+from msgspec import Struct
+
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import not_found
+from edge.ctl.remote import fanout
+from edge.remote.bodies import DeviceDiagnosticsRequest
+from edge.telemetry import sources
+from edge.telemetry.series import SkippedTopic
+
+
+class _Status(Struct):
+    skipped_topics: list[SkippedTopic]
+
+
+class _Response(Struct):
+    status: _Status
+
+
+def fetch_skipped_topics(fleet: Fleet, target: str) -> tuple[list[SkippedTopic], dict[str, str]]:
+    """Return the topics of a deployment, workload or source, and the errors by device."""
+    nodes = _find_sources(fleet, target)
+    if not nodes:
+        raise not_found(f"no scheduled replica of {target} has `collect`; see `edgectl ps`")
+    request = DeviceDiagnosticsRequest(events=0)
+    result = fanout.query_devices_in_parallel(fleet, set(nodes.values()), "describe", request)
+    errors = dict(result.errors)
+    topics = []
+    for node, response in result.responses.items():
+        try:
+            status = msgspec.convert(response, _Response).status
+        except msgspec.ValidationError:
+            errors[node] = "it cannot list skipped topics; upgrade the device"
+        else:
+            topics += [each for each in status.skipped_topics if nodes.get(each.source) == node]
+    return topics, errors
+
+
+def _find_sources(fleet: Fleet, target: str) -> dict[str, str]:
+    """Return the device of each selected source."""
+    deployment = fleet.snapshot.require_deployment(target.partition("/")[0])
+    nodes: dict[str, str] = {}
+    for row in fleet.snapshot.replicas(deployment.name):
+        workload = deployment.workloads_by_name.get(row.workload)
+        if workload and workload.collect and row.node and row.wanted:
+            source = sources.replica_source(row.slot, workload, row.node)
+            if target in {row.deployment, f"{row.deployment}/{row.workload}", source}:
+                nodes[source] = row.node
+    return nodes
