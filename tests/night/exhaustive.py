@@ -265,7 +265,13 @@ EXHAUSTIVE_PARTS = {
     "collect": Part(
         10,
         "readings from a site's MQTT broker",
-        integration("collect collect_messages"),
+        integration("collect collect_messages collect_gaps"),
+        ("node/readings", "node/functions", "edge/mqtt"),
+    ),
+    "collect-losses": Part(
+        15,
+        "numbered MQTT messages through an update, restarts and ten failovers",
+        integration("collect_losses"),
         ("node/readings", "node/functions", "edge/mqtt"),
     ),
     "jobs": Part(
