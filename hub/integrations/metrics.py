@@ -32,6 +32,7 @@ APP_MIN = _app_metric("tutti_app_min", "lowest reading of an application metric 
 APP_VALUE = _app_metric("tutti_app_value", "last reading of an application metric in a window")
 APP_MAX = _app_metric("tutti_app_max", "highest reading of an application metric in a window")
 APP_METRICS = (APP_MIN, APP_VALUE, APP_MAX)
+APP_INFO = _app_metric("tutti_app_info", "always 1; the labels give an application metric's site")
 NODE_UP = Metric("tutti_node_up", "whether the device reports to the hub")
 NODE_INFO = Metric("tutti_node_info", "always 1; the labels give a device's state and version")
 NODE_LAST_SEEN = Metric("tutti_node_last_seen_timestamp_seconds", "when the device last reported")
@@ -91,15 +92,18 @@ def add_device_metrics(
             _add_sample(out, key, value, labels)
 
 
-def series_labels(key: SeriesKey) -> dict[str, str]:
+def series_labels(key: SeriesKey, site: str = "") -> dict[str, str]:
     """Return the labels of an application metric. A `node` label would change at a failover."""
-    labels = {"deployment": deployment_of(key.source), **key._asdict()}
+    labels = {"deployment": deployment_of(key.source), **key._asdict(), "site": site}
     return {name: text for name, text in labels.items() if text}
 
 
 def add_series_metrics(out: MetricsPage, row: SeriesRow) -> None:
     """Add the newest window of an application metric, unless it is stale."""
-    labels = series_labels(SeriesKey(row.source, row.sensor, row.metric))
+    key = SeriesKey(row.source, row.sensor, row.metric)
+    labels = series_labels(key)
+    if row.value is not None:
+        out.add_sample(APP_INFO, 1, series_labels(key, row.site))
     for metric, value in zip(APP_METRICS, (row.low, row.value, row.high), strict=True):
         if value is not None:
             out.add_sample(metric, value, labels)

@@ -2,52 +2,61 @@
 
 import os
 from collections.abc import Sequence
+from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlunsplit
 
 from edge import files
-from edge.errors import ConfigError, Unreachable
+from edge.errors import ConfigError, TemporaryError, Unreachable
+from edge.registry.error_responses import parse_retry_after
 from edge.web import proxies
 from hub.alerts.notifications import receivers, transports
 from hub.alerts.notifications.receivers import Webhook
-from hub.alerts.notifications.transports import RejectedError, ServerError
-from hub.alerts.notifications.webhook_formats import WebhookRequest
-from hub.remote_write import encoding
+from hub.alerts.notifications.transports import WebhookResponse
+from hub.alerts.notifications.webhook_formats import WebhookRequest, merge_headers
+from hub.remote_write import encoding, refusals
 from hub.remote_write.encoding import QueuedPoint
+from hub.remote_write.refusals import Refusal
 from hub.settings import Settings
 
-REFUSED_DATA_STATUSES = frozenset({400, 409, 413, 422})
+REFUSED_DATA_STATUSES = frozenset({400, 409, 422})
 TOO_OLD = "too old sample"
 """Prometheus 2 returns this with HTTP 500, although a retry cannot succeed."""
 
 
-def post_points(settings: Settings, points: Sequence[QueuedPoint]) -> str:
-    """Return "" or why the points were refused for good; raise `EdgeError` to retry later."""
+def post_points(settings: Settings, points: Sequence[QueuedPoint], now: float) -> Refusal | None:
+    """Return why the points were refused for good, if so; raise `EdgeError` to retry later."""
     receiver = _load_receiver(settings)
-    if refusal := _post(receiver, points):
-        # VictoriaMetrics returns 400 for a wrong path too. Then it also refuses an empty request.
-        if _post(receiver, ()):
-            raise Unreachable(refusal)
-        return refusal
-    return ""
-
-
-def _post(receiver: Webhook, points: Sequence[QueuedPoint]) -> str:
     parts, _ = receivers.split_url(receiver.url)
     request = WebhookRequest(
         target=urlunsplit(("", "", parts.path or "/", parts.query, "")),
         body=encoding.encode_request(points),
-        headers=encoding.HEADERS | receiver.headers,
+        headers=merge_headers((encoding.USER_AGENT, receiver.headers, encoding.HEADERS)),
     )
     try:
-        transports.post_webhook(receiver, request)
-    except (RejectedError, Unreachable) as error:
-        problem = str(error).removeprefix("cannot notify ")
-        is_refused = isinstance(error, RejectedError) and error.status in REFUSED_DATA_STATUSES
-        if is_refused or (isinstance(error, ServerError) and TOO_OLD in problem):
-            return problem
-        raise Unreachable(problem) from error
-    return ""
+        response = transports.send_request(receiver, request)
+    except Unreachable as error:
+        raise Unreachable(str(error).removeprefix("cannot notify ")) from error
+    if response.status in transports.SUCCESS_STATUSES:
+        return None
+    if refusal := _find_refusal(response):
+        return refusal
+    delay = parse_retry_after(response.retry_after or "0", now)
+    raise TemporaryError(response.summary, retry_after=delay)
+
+
+def _find_refusal(response: WebhookResponse) -> Refusal | None:
+    if response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+        return Refusal("too-large", response.summary)
+    text = response.error_text
+    is_too_old = response.status >= HTTPStatus.INTERNAL_SERVER_ERROR and TOO_OLD in text
+    if response.status not in REFUSED_DATA_STATUSES and not is_too_old:
+        return None
+    if refusals.TOO_OLD.search(text):
+        return Refusal("too-old", response.summary)
+    if refusals.OUT_OF_ORDER.search(text):
+        return Refusal("out-of-order", response.summary)
+    return Refusal("duplicate" if refusals.DUPLICATE.search(text) else "other", response.summary)
 
 
 def _load_receiver(settings: Settings) -> Webhook:

@@ -5,17 +5,17 @@ https://prometheus.io/docs/specs/prw/remote_write_spec/
 
 import struct
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from edge import __version__
 from edge.telemetry.series import SeriesKey
 from hub.integrations import metrics
 
+USER_AGENT = {"User-Agent": f"tutti/{__version__}"}
 HEADERS = {
     "Content-Encoding": "snappy",
     "Content-Type": "application/x-protobuf",
-    "User-Agent": f"tutti/{__version__}",
     "X-Prometheus-Remote-Write-Version": "0.1.0",
 }
 # Protobuf tags: a field's number and wire type.
@@ -24,17 +24,22 @@ SAMPLE = LABEL_VALUE = b"\x12"
 SAMPLE_VALUE = b"\x09"
 SAMPLE_TIME = b"\x10"
 VARINT_BASE = 0x80
-SNAPPY_LITERAL = b"\xfc"
-"""Starts uncompressed data. Its length minus one follows in four bytes."""
+SNAPPY_COPY = 0b10
+SNAPPY_LENGTH_MAX = 60
+"""The longest literal or copy whose length fits into its tag."""
+SNAPPY_OFFSET_MAX = 0xFFFF
 
 
 class QueuedPoint(NamedTuple):
-    """A point to export, as one sample of each of `metrics.APP_METRICS`."""
+    """A point to export, as one sample of each of `metrics.APP_METRICS` and `metrics.APP_INFO`."""
 
     at_ms: int
     series: int
     key: SeriesKey
     values: tuple[float, ...]
+    site: str
+    last_ms: int
+    """The last millisecond of its window."""
 
 
 def encode_request(points: Iterable[QueuedPoint]) -> bytes:
@@ -42,23 +47,49 @@ def encode_request(points: Iterable[QueuedPoint]) -> bytes:
     by_series = defaultdict(list)
     for point in points:
         by_series[point.key].append(point)
-    data = b"".join(_encode_series(*each) for each in by_series.items())
-    if not data:
-        return _varint(0)
-    return _varint(len(data)) + SNAPPY_LITERAL + struct.pack("<I", len(data) - 1) + data
+    return _compress([field for each in by_series.values() for field in _encode_points(each)])
 
 
-def _encode_series(key: SeriesKey, points: list[QueuedPoint]) -> bytes:
-    labels = b"".join(_label(*each) for each in sorted(metrics.series_labels(key).items()))
+def _encode_points(points: Sequence[QueuedPoint]) -> Iterator[bytes]:
+    first = points[0]
+    labels = _encode_labels(metrics.series_labels(first.key))
     times = [SAMPLE_TIME + _varint(each.at_ms) for each in points]
-    encoded = b""
     for index, metric in enumerate(metrics.APP_METRICS):
-        samples = b"".join(
-            _field(SAMPLE, SAMPLE_VALUE + struct.pack("<d", point.values[index]) + time)
-            for point, time in zip(points, times, strict=True)
-        )
-        encoded += _field(TIME_SERIES, _label("__name__", metric.name) + labels + samples)
-    return encoded
+        yield from _encode_series(metric.name, labels, times, [e.values[index] for e in points])
+    labels = _encode_labels(metrics.series_labels(first.key, first.site))
+    yield from _encode_series(metrics.APP_INFO.name, labels, times, [1] * len(points))
+
+
+def _encode_series(
+    name: str, labels: Iterable[bytes], times: Iterable[bytes], values: Iterable[float]
+) -> list[bytes]:
+    fields = [_label("__name__", name), *labels]
+    for time, value in zip(times, values, strict=True):
+        fields.append(_field(SAMPLE, SAMPLE_VALUE + struct.pack("<d", value) + time))
+    return [TIME_SERIES + _varint(sum(map(len, fields))), *fields]
+
+
+def _compress(fields: Sequence[bytes]) -> bytes:
+    """Join fields to a Snappy block, in which a repeated label or sample takes three bytes."""
+    block = bytearray(_varint(sum(map(len, fields))))
+    seen_at: dict[bytes, int] = {}
+    position = 0
+    for field in fields:
+        for start in range(0, len(field), SNAPPY_LENGTH_MAX):
+            chunk = field[start : start + SNAPPY_LENGTH_MAX]
+            tag = (len(chunk) - 1) << 2
+            offset = position - seen_at.get(chunk, position)
+            if 0 < offset <= SNAPPY_OFFSET_MAX:
+                block += struct.pack("<BH", tag | SNAPPY_COPY, offset)
+            else:
+                block += bytes((tag,)) + chunk
+            seen_at[chunk] = position
+            position += len(chunk)
+    return bytes(block)
+
+
+def _encode_labels(labels: Mapping[str, str]) -> list[bytes]:
+    return [_label(*each) for each in sorted(labels.items())]
 
 
 def _label(name: str, value: str) -> bytes:

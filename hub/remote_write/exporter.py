@@ -1,19 +1,18 @@
-"""Empties the outbox, live points first, and reports a failing receiver and dropped points."""
+"""Empties the outbox, late points last, and reports a failing receiver and dropped points."""
 
 import asyncio
-import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from sqlite3 import Connection
 
 from edge.async_events import wait_for_event
-from edge.errors import EdgeError, StoreError
+from edge.errors import EdgeError, StoreError, TemporaryError, Unreachable
 from edge.health import Kind, Problem, Subject
-from edge.units import MINUTE
+from edge.units import HOUR, MINUTE
 from hub.intake.writer import StateWriter
-from hub.remote_write import client, outbox
-from hub.remote_write.encoding import QueuedPoint
+from hub.remote_write import client, outbox, refusals
+from hub.remote_write.refusals import Points, Refusal
 from hub.series.records import SeriesChange
 from hub.settings import Settings
 
@@ -23,8 +22,9 @@ OUTBOX_SHARE = 1 / 8
 REQUEST_PAUSE = 0.02
 RETRY_DELAY_MIN = 1.0
 RETRY_DELAY_MAX = 30.0
-TOO_OLD = re.compile(r"too.old|out.of.bounds")
-TOO_LATE = re.compile(rf"{TOO_OLD.pattern}|out.of.order")
+RETRY_AFTER_MAX = HOUR
+REFUSED_SERIES_LIFETIME = HOUR
+"""For this long, refused series share a request, which is not split to find them again."""
 
 
 class RemoteWriteExporter:
@@ -34,6 +34,10 @@ class RemoteWriteExporter:
         self._writer = writer
         self._settings = settings
         self._due = writer.series.committed
+        self._retry_after = 0.0
+        self._is_receiver_checked = False
+        self._refused_at: dict[int, float] = {}
+        """Series ID → when the receiver first refused it."""
         database = writer.series.database
         database.schemas.append(outbox.SCHEMA if settings.remote_write_url else outbox.DROP_TABLES)
         if settings.remote_write_url:
@@ -47,7 +51,7 @@ class RemoteWriteExporter:
             if problem := await self.export_queued():
                 if delay == RETRY_DELAY_MIN:
                     log(problem)
-                await asyncio.sleep(delay)
+                await asyncio.sleep(max(delay, min(self._retry_after, RETRY_AFTER_MAX)))
                 delay = min(2 * delay, RETRY_DELAY_MAX)
             else:
                 delay = RETRY_DELAY_MIN
@@ -62,6 +66,7 @@ class RemoteWriteExporter:
             # The text of an unexpected error may contain a token.
             reason = str(error) if isinstance(error, EdgeError) else type(error).__name__
             problem = f"remote write fails: {reason}"
+            self._retry_after = error.retry_after if isinstance(error, TemporaryError) else 0.0
         else:
             problem = ""
         await self._report(problem)
@@ -79,34 +84,69 @@ class RemoteWriteExporter:
         if series.clock_guard.has_jumped:
             return False
         read = partial(outbox.oldest_points, now=now, is_late=is_late)
-        if points := await series.run_in_database(read):
-            await self._deliver(points, is_late=is_late)
+        points = await series.run_in_database(read)
+        self._refused_at = {
+            number: at
+            for number, at in self._refused_at.items()
+            if abs(now - at) < REFUSED_SERIES_LIFETIME
+        }
+        self._is_receiver_checked = False
+        refused = [each for each in points if each.series in self._refused_at]
+        others = [each for each in points if each.series not in self._refused_at]
+        for group in filter(None, (others, refused)):
+            await self._deliver(group, is_late=is_late)
         return bool(points)
 
-    async def _deliver(self, points: Sequence[QueuedPoint], *, is_late: bool) -> str:
-        """Send points, and split a refused request to save the good ones; return its refusal."""
-        known = [each for each in points if each.key.source]
-        refusal = await asyncio.to_thread(client.post_points, self._settings, known)
-        await asyncio.sleep(REQUEST_PAUSE)
-        if not refusal or len(points) == 1:
-            await self._remove(points, refusal, is_late=is_late)
-            return refusal
-        too_old = TOO_LATE if is_late else TOO_OLD
-        if too_old.search(refusal):
-            # If even the newest is too old, do not spend two requests on each point of a backlog.
-            *points, newest = points
-            if too_old.search(await self._deliver([newest], is_late=is_late)):
-                await self._remove(points, refusal, is_late=is_late)
-                return refusal
-        middle = len(points) // 2
-        for half in filter(None, (points[:middle], points[middle:])):
+    async def _deliver(self, points: Points, *, is_late: bool) -> None:
+        """Send points and remove them from the outbox, saving the good ones of a refusal."""
+        refusal = await self._post(points)
+        now = self._writer.clock()
+        if refusal is None:
+            await self._remove(points, "", is_late=is_late)
+        elif refusals.is_backlog(points, refusal, now, is_late=is_late):
+            await self._deliver_backlog(points, refusal, is_late=is_late)
+        elif parts := refusals.split_request(points, refusal, self._refused_at.keys()):
+            for part in parts:
+                await self._deliver(part, is_late=is_late)
+        else:
+            if refusal.cause == "too-old":
+                moved = refusals.move_to_window_ends(points, now)
+                if await self._post(list(moved.values())) is None:
+                    await self._remove(list(moved), "", is_late=is_late)
+                    points = [each for each in points if each not in moved]
+            else:
+                self._refused_at = {each.series: now for each in points} | self._refused_at
+            await self._remove(points, refusal.summary, is_late=is_late)
+
+    async def _deliver_backlog(self, points: Points, refusal: Refusal, *, is_late: bool) -> None:
+        """Search a refused backlog for good points only if its newest is one."""
+        *older, newest = points
+        second = await self._post([newest]) if older else refusal
+        if second and second.cause in refusals.BACKLOG_CAUSES:
+            await self._remove(points, refusal.summary, is_late=is_late)
+            return
+        await self._remove([newest], second.summary if second else "", is_late=is_late)
+        middle = len(older) // 2
+        for half in filter(None, (older[:middle], older[middle:])):
             await self._deliver(half, is_late=is_late)
+
+    async def _post(self, points: Points) -> Refusal | None:
+        post = partial(client.post_points, self._settings, now=self._writer.clock())
+        refusal = await asyncio.to_thread(post, [each for each in points if each.key.source])
+        # VictoriaMetrics returns 400 for a wrong path too. Then it also refuses an empty request.
+        if refusal and not self._is_receiver_checked and await asyncio.to_thread(post, ()):
+            raise Unreachable(refusal.summary)
+        self._is_receiver_checked = True
+        if refusal is None:
+            for point in points:
+                self._refused_at.pop(point.series, None)
+        await asyncio.sleep(REQUEST_PAUSE)
         return refusal
 
-    async def _remove(self, points: Sequence[QueuedPoint], refusal: str, *, is_late: bool) -> None:
+    async def _remove(self, points: Points, refusal: str, *, is_late: bool) -> None:
         def remove(db: Connection) -> None:
             outbox.remove_points(db, points, is_late=is_late)
-            if refusal:
+            if refusal and points:
                 outbox.count_dropped(db, len(points), refusal, self._writer.clock())
 
         await self._writer.series.run_in_database(remove)
@@ -130,6 +170,6 @@ class RemoteWriteExporter:
 def _advice_for_loss(reason: str) -> str:
     if reason == outbox.FULL:
         return "repair the receiver, or raise metrics_max_size in hub.toml"
-    if TOO_LATE.search(reason):
+    if refusals.TOO_OLD.search(reason) or refusals.OUT_OF_ORDER.search(reason):
         return "set storage.tsdb.out_of_order_time_window to 14d in Prometheus"
     return "see the receiver's log"

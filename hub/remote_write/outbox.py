@@ -1,16 +1,17 @@
 """The tables in ``metrics.db`` with the points that wait for remote write.
 
-Live and late points form two queues, because Prometheus refuses a whole request for one sample
-that is out of order.
+A point is late if a newer one of its series reached the hub first. Late points have their own
+queue, because Prometheus refuses a whole request for one sample that is out of order.
 """
 
 from collections.abc import Iterator, Sequence
 from sqlite3 import Connection
 
 from edge.telemetry.series import SeriesKey
-from edge.units import DAY, MINUTE
+from edge.units import DAY
 from hub.remote_write.encoding import QueuedPoint
 from hub.series.records import SeriesChange
+from hub.series.tables import BUCKET_SECONDS
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS remote_write (
@@ -23,8 +24,6 @@ CREATE TABLE IF NOT EXISTS remote_write_status AS
 DROP_TABLES = "DROP TABLE IF EXISTS remote_write; DROP TABLE IF EXISTS remote_write_status"
 POINT_BYTES = 50
 POINTS_PER_REQUEST = 1000
-LIVE_AGE_MAX = 50 * MINUTE
-"""By default, Prometheus refuses samples that are an hour older than its newest."""
 FULL = "the outbox is full"
 _DROP_OLDEST = """
 DELETE FROM remote_write WHERE (is_late, at_ms, series) IN (SELECT * FROM (
@@ -34,8 +33,10 @@ DELETE FROM remote_write WHERE (is_late, at_ms, series) IN (SELECT * FROM (
 ))
 """
 _SELECT_OLDEST = """
-SELECT at_ms, series, source, sensor, name, queue.low, queue.last, queue.high
-FROM remote_write AS queue LEFT JOIN series ON series.id = queue.series
+SELECT at_ms, queue.series, source, sensor, name, queue.low, queue.last, queue.high,
+    site, coalesce((points.at + points.seconds) * 1000 - 1, at_ms)
+FROM remote_write AS queue LEFT JOIN series ON series.id = queue.series LEFT JOIN points
+    ON (bucket, points.series, points.at) = (at_ms / 1000 / ?, queue.series, at_ms / 1000)
 WHERE is_late = ? AND at_ms <= ? ORDER BY at_ms LIMIT ?
 """
 
@@ -57,8 +58,8 @@ def oldest_points(db: Connection, now: float, *, is_late: bool) -> list[QueuedPo
 
     Future points wait for their time, or Prometheus would refuse all live data until then.
     """
-    rows = db.execute(_SELECT_OLDEST, (is_late, now * 1000, POINTS_PER_REQUEST))
-    return [QueuedPoint(row[0], row[1], SeriesKey(*row[2:5]), row[5:]) for row in rows]
+    rows = db.execute(_SELECT_OLDEST, (BUCKET_SECONDS, is_late, now * 1000, POINTS_PER_REQUEST))
+    return [QueuedPoint(row[0], row[1], SeriesKey(*row[2:5]), row[5:8], *row[8:]) for row in rows]
 
 
 def remove_points(db: Connection, points: Sequence[QueuedPoint], *, is_late: bool) -> None:
@@ -93,5 +94,5 @@ def _to_rows(change: SeriesChange, now: float) -> Iterator[tuple[float, ...]]:
         if point.at in change.updated:
             # A sample cannot be changed, so a correction gets a later time within its window.
             at_ms += 1 + int((now - point.at) * 100) % (point.seconds * 1000 - 1)
-        is_late = point.at < max(now - LIVE_AGE_MAX, newest_before)
+        is_late = point.at < newest_before
         yield is_late, at_ms, change.series.id, point.low, point.last, point.high

@@ -9,12 +9,14 @@ from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
 from edge.ctl.integrations import prometheus
 from edge.mqtt.events import PublishResult
 from edge.telemetry.series import SeriesKey
-from edge.units import DAY, MINUTE
+from edge.units import DAY, HOUR, MINUTE
 from node.readings.recorder import Reading
 from tests.support import hubs, readings
 from tests.support.fake_devices import FakeDevice
@@ -46,6 +48,12 @@ class TimeSeriesServer:
                 yield
             finally:
                 process.terminate()
+
+    @property
+    def scraping(self):
+        """A configuration without an out-of-order window, whose newest sample is always current."""
+        job = {"job_name": "self", "static_configs": [{"targets": [self.address]}]}
+        return json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": [job]})
 
     def query(self, query):
         parameters = urlencode({"query": query, "nocache": 1})
@@ -172,12 +180,48 @@ async def test_a_week_waits_for_the_receiver_across_a_hub_restart(server, site, 
 async def test_default_prometheus_gets_live_data_and_the_loss_is_counted(
     server, site, link, monkeypatch
 ):
-    with server.running("prometheus", config=""):
-        await wait_until(lambda: server.query("vector(1)"))
+    with server.running("prometheus", server.scraping):
+        await wait_until(lambda: server.query("up"))
         expected = await upload_a_week(link, site.folder, monkeypatch)
         await wait_until(lambda: f"dropped {WEEK * len(SENSORS)} " in findings(site))
         assert server.samples("max") == {name: e[-1:] for name, e in expected["max"].items()}
         assert "out_of_order_time_window" in findings(site)
+
+
+@pytest.mark.parametrize("is_scraping", [False, True])
+async def test_hourly_batches_need_no_out_of_order_window(server, site, link, is_scraping):
+    """Beside current samples, the start of a batch's first window is too old for Prometheus."""
+    hours = 1 if is_scraping else 3
+    device = readings.SensorDevice(site.folder, "wan")
+    await device.run(hours * HOUR + MINUTE, series=4, step=30)
+    batches = [each for each in device.hub.received if each.series]
+    assert batches[-1].every_s == HOUR
+    with server.running("prometheus", server.scraping if is_scraping else ""):
+        await wait_until(lambda: server.query("up" if is_scraping else "vector(1)"))
+        shift = int(time.time() - device.now)
+        count = 0
+        for batch in batches:
+            await link.send_series(msgspec.json.encode(replace(batch, at=batch.at + shift)))
+            count += sum(len(each.points) for each in batch.series)
+            query = f"sum(count_over_time(tutti_app_value[1d])) == {count}"
+            await wait_until(lambda q=query: server.query(q) or "remote write" in findings(site))
+        assert "remote write" not in findings(site)
+        stored = {
+            (sensor, (at - shift) // 600 * 600): value
+            for sensor, samples in server.samples("value").items()
+            for at, value in samples
+        }
+        assert len(stored) == hours * 6 * 4
+        assert stored == {(key.sensor, at): e[1] for (key, at), e in device.hub.points.items()}
+
+
+async def test_the_info_metric_gives_each_series_its_site(server, link):
+    with server.running("prometheus", config=""):
+        await send_batch(link, sensors=(*SENSORS, "ü" * 64), at=int(time.time()) // 60 * 60 - 60)
+        await wait_until(lambda: server.samples("value"))
+        joined = server.query("tutti_app_value * ignoring(site) group_left(site) tutti_app_info")
+        assert [(e["metric"]["site"], e["value"][1]) for e in joined] == [("north", "2")] * 5
+        assert not server.query('tutti_app_value{site!=""}')
 
 
 async def test_only_too_old_points_are_lost_and_a_corrected_peak_arrives(server, site, link):

@@ -20,7 +20,10 @@ class Receiver(ThreadingHTTPServer):
         self.posted: list[tuple[str, bytes]] = []
         self.reply = b""
         self.fails_on: bytes | None = None
-        """A request whose body contains this gets HTTP 500."""
+        """A request whose body contains this gets `failure_status`."""
+        self.failure_status = 500
+        self.retry_after = ""
+        self.last_headers: list[tuple[str, str]] = []
 
     @property
     def url(self) -> str:
@@ -36,7 +39,10 @@ class ReceiverHandler(BaseHTTPRequestHandler):
         size = int(self.headers["Content-Length"])
         self.server.posted.append((self.path, self.rfile.read(size)))
         fails = self.server.fails_on and self.server.fails_on in self.server.posted[-1][1]
-        self.send_response(500 if fails else self.server.status)
+        self.server.last_headers = self.headers.items()
+        self.send_response(self.server.failure_status if fails else self.server.status)
+        if self.server.retry_after:
+            self.send_header("Retry-After", self.server.retry_after)
         if self.server.where:
             self.send_header("Location", self.server.where)
         self.end_headers()

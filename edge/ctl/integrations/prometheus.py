@@ -23,6 +23,8 @@ scrape_configs:
       credentials_file: {token}
     tls_config:
       ca_file: {ca}
+    # If the hub also uses remote write, uncomment this, or each application metric exists twice.
+    # metric_relabel_configs: [{{source_labels: [__name__], regex: tutti_app_.*, action: drop}}]
 """
 
 

@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager, suppress
 from email.message import EmailMessage
 from functools import partial
 from http import HTTPStatus
+from typing import NamedTuple
 
 from edge import tls
 from edge.debug_log import debug
@@ -49,18 +50,42 @@ CREDENTIAL_MIN_CHARS = 8
 class RejectedError(EdgeError):
     """The notification must not be sent again: it was refused for good, or partly delivered."""
 
-    def __init__(self, message: str, status: int = 0) -> None:
-        super().__init__(message)
-        self.status = status
-        """The HTTP status, if any."""
-
 
 class ServerError(Unreachable):
     """The receiver returned HTTP 5xx: it is down, or fails on this notification."""
 
 
+class WebhookResponse(NamedTuple):
+    """A receiver's answer."""
+
+    host: str
+    status: int
+    error_text: str
+    retry_after: str
+
+    @property
+    def summary(self) -> str:
+        text = to_single_line(self.error_text, ERROR_TEXT_MAX_CHARS)
+        reason = f": {text!r}" if self.error_text.strip() else ""
+        return f"{self.host}: it returned HTTP {self.status}{reason}"
+
+
 def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEND_TIMEOUT) -> None:
     """Post to a webhook; raise `RejectedError` or `Unreachable` unless it returns a 2xx status."""
+    response = send_request(webhook, request, timeout)
+    if response.status not in SUCCESS_STATUSES:
+        problem = f"cannot notify {response.summary}"
+        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise ServerError(problem)
+        if response.status in PERMANENT_STATUSES:
+            raise RejectedError(problem)
+        raise Unreachable(problem)
+
+
+def send_request(
+    webhook: Webhook, request: WebhookRequest, timeout: float = SEND_TIMEOUT
+) -> WebhookResponse:
+    """Return the answer to a POST, whatever its status; raise `Unreachable` if there is none."""
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
     proxy = _choose_proxy(webhook)
@@ -86,15 +111,9 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
         connection.request("POST", target, request.body, headers)
         with connection.getresponse() as response:
             status = response.status
-            reason = "" if status in SUCCESS_STATUSES else _read_error_text(response, webhook)
+            text = "" if status in SUCCESS_STATUSES else _read_error_text(response, webhook)
     debug("alerts", "POST to %s: %s", host, status)  # the path is often the credential
-    if status not in SUCCESS_STATUSES:
-        problem = f"cannot notify {host}: it returned HTTP {status}{reason}"
-        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            raise ServerError(problem)
-        if status in PERMANENT_STATUSES:
-            raise RejectedError(problem, status)
-        raise Unreachable(problem)
+    return WebhookResponse(host, status, text, response.getheader("Retry-After", ""))
 
 
 def _choose_proxy(webhook: Webhook) -> Proxy | None:
@@ -141,7 +160,7 @@ def _read_error_text(response: http.client.HTTPResponse, webhook: Webhook) -> st
     for credential in receivers.possible_credentials(webhook):
         if len(credential) >= CREDENTIAL_MIN_CHARS:
             text = text.replace(credential, "***")
-    return f": {to_single_line(text, ERROR_TEXT_MAX_CHARS)!r}" if text.strip() else ""
+    return text
 
 
 def send_email(receiver: Email, message: EmailMessage) -> None:

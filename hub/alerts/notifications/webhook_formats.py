@@ -93,11 +93,11 @@ def build_request(
     return WebhookRequest(
         target=f"{path}?{query}" if query else path,
         body=body,
-        headers=_merge_headers((standard, headers, webhook.headers)),
+        headers=merge_headers((standard, headers, webhook.headers)),
     )
 
 
-def _merge_headers(layers: Iterable[Mapping[str, str]]) -> dict[str, str]:
+def merge_headers(layers: Iterable[Mapping[str, str]]) -> dict[str, str]:
     """Merge headers; a later one replaces an earlier one of the same name in any case."""
     merged = {name.lower(): (name, value) for each in layers for name, value in each.items()}
     return dict(merged.values())

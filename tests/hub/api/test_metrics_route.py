@@ -47,6 +47,7 @@ async def test_serves_a_series_until_it_is_stale(writer: StateWriter) -> None:
     labels = rf'deployment="cold",source="{SOURCE}",sensor="a\"b",name="temp_c"'
     for metric, value in (("min", 0), ("value", 0.0004), ("max", 7)):
         assert f"tutti_app_{metric}{{{labels}}} {value}\n" in answer.body.decode()
+    assert f'tutti_app_info{{{labels},site="home"}} 1\n' in answer.body.decode()
     writer.clock.now += 1000
     answer = await asgi.send_request(app, "GET", "/metrics", Authorization="Bearer prometheus")
     assert answer.status == 200

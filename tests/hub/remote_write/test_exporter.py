@@ -1,5 +1,6 @@
 """The outbox and the receiver's errors. tests/interop has the real receivers."""
 
+import asyncio
 import struct
 
 import pytest
@@ -49,13 +50,96 @@ def posted_minutes(server):
     ]
 
 
-async def test_live_points_go_first_and_none_goes_twice(writer, server):
+async def test_late_points_go_last_and_none_goes_twice(writer, server):
     exporter = create_exporter(writer, server)
     for _ in range(2):
         await store(writer, -100, -1)
         await store(writer, -2, 0)
         assert not await exporter.export_queued()
-    assert posted_minutes(server) == [[-1, 0], [-100, -2]]
+    assert posted_minutes(server) == [[-100, -1, 0], [-2]]
+
+
+def refuse(server, content, reply=b"per-user series limit of 10 exceeded", status=400):
+    server.fails_on = content
+    server.failure_status = status
+    server.reply = reply
+
+
+def loss(writer):
+    return writer.series.export_problems[Kind.METRICS_DROPPED].summary
+
+
+async def test_a_refused_series_is_not_sent_again(writer, server):
+    exporter = create_exporter(writer, server)
+    refuse(server, b"freezer")
+    await store(writer, *range(-99, 1))
+    assert not await exporter.export_queued()
+    assert len(server.posted) <= 2
+    assert "dropped 100 " in loss(writer)
+
+
+@pytest.mark.parametrize("reply", [b"series limit exceeded", b"duplicate sample for timestamp"])
+async def test_refused_series_share_a_request_and_cost_the_others_nothing(writer, server, reply):
+    exporter = create_exporter(writer, server)
+    refuse(server, b"new-", reply)
+    sensors = [f"{age}-{number}" for age in ("old", "new") for number in range(15)]
+    for minute, requests_max in ((-2, len(sensors)), (-1, 2)):
+        server.posted.clear()
+        await store(writer, minute, sensors=sensors)
+        assert not await exporter.export_queued()
+        assert len(server.posted) <= requests_max
+        assert sum(e.count(b"old-") for _, e in server.posted if b"new-" not in e) == 15
+    server.fails_on = None
+    await store(writer, 0, sensors=sensors)
+    await exporter.export_queued()
+    assert server.posted[-1][1].count(b"new-") == 15
+    assert "dropped 30 " in loss(writer)
+
+
+@pytest.mark.parametrize(
+    ("status", "reply"),
+    [(400, "out of bounds"), (413, ""), (500, "proxy: " * 40 + "too old sample")],
+    ids=["too old", "too large", "long text"],
+)
+async def test_the_rest_of_a_refused_request_stays_in_order(writer, server, status, reply):
+    exporter = create_exporter(writer, server)
+    refuse(server, struct.pack("<d", -40 + 0.1), reply.encode(), status)
+    await store(writer, -40, -30, -20, -10)
+    assert not await exporter.export_queued()
+    accepted = [minute for each in posted_minutes(server) if -40 not in each for minute in each]
+    assert accepted == [-30, -20, -10]
+
+
+async def test_retry_after_is_obeyed(writer, server, monkeypatch):
+    exporter = create_exporter(writer, server)
+    await store(writer, 0)
+    server.status = 429
+    server.retry_after = "120"
+
+    async def interrupt(delay):
+        raise InterruptedError(delay)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio, "sleep", interrupt)
+        with pytest.raises(InterruptedError, match="120"):
+            await exporter.run(print)
+
+
+async def test_requests_are_compressed(writer, server):
+    exporter = create_exporter(writer, server)
+    await store(writer, 0, sensors=[f"freezer-{number}" for number in range(100)])
+    await exporter.export_queued()
+    assert len(server.posted[0][1]) < 100 * 150
+
+
+async def test_the_headers_file_cannot_change_the_protocol(writer, server, tmp_path):
+    exporter = create_exporter(writer, server, remote_write_headers_file="headers")
+    (tmp_path / "headers").write_text("content-encoding: gzip")
+    await store(writer, 0)
+    await exporter.export_queued()
+    assert [v for name, v in server.last_headers if name.lower() == "content-encoding"] == [
+        "snappy"
+    ]
 
 
 async def test_future_points_wait_and_approximate_ones_are_never_sent(writer, server):
