@@ -28,6 +28,8 @@ DISK_RESERVE = 64 * MIB
 """Free space that is left to the hub's main database."""
 TRIM_POINTS = 20_000
 """Expiry ends its transaction after about this many points, so that reads need not wait."""
+SQLITE_VERSION_MIN = (3, 35)
+"""The first with ``RETURNING``."""
 _PRAGMAS = f"""
 PRAGMA auto_vacuum = FULL;
 PRAGMA journal_mode = WAL;
@@ -114,6 +116,7 @@ class MetricsDatabase:
     def forget(self, keys: Collection[SeriesKey]) -> None:
         with self.transaction() as connection:
             kept = self._delete_series(connection, lambda each: each.key in keys)
+            tables.queue_purge(connection, (e.id for e in self.series.values() if e.key in keys))
         self.series = kept
 
     def trim(self, expired_before: float, max_size: int) -> tuple[int, bool]:
@@ -142,6 +145,9 @@ class MetricsDatabase:
         return {key: each for key, each in self.series.items() if each.id not in ids}
 
     def _connect(self) -> sqlite3.Connection:
+        if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
+            advice = "run the hub with a Python that has SQLite 3.35 or later"
+            raise StoreError(f"cannot use {self.path}: SQLite is too old; {advice}")
         if self._connection is not None and not self.path.exists():
             self._reset()  # commits to a deleted file would be lost
             remove_database(self.path)

@@ -48,6 +48,8 @@ COMMIT_DELAY_MAX = 10.0
 COMMIT_DELAY_PER_SERIES = 0.0025
 """A large fleet shares commits, because each rewrites much of the newest bucket."""
 STARTUP_GRACE = 5 * MINUTE
+PURGED_SERIES_MAX = 20
+"""In one minute. Each purge may rewrite thousands of pages, and commits wait for it."""
 ResultT = TypeVar("ResultT")
 
 
@@ -240,6 +242,9 @@ class SeriesService:
         """Apply the retention and the size limit, and save what a restart needs."""
         await self.load()
         now = self._observe_clock()
+        for _ in range(PURGED_SERIES_MAX):
+            if not await self.run_in_database(tables.purge_next_series):
+                break
         expiry_time = min(now, self.clock_guard.reached)
         needed_since = await self.run_in_database(excursion_tables.oldest_unreported_time)
         expired_before = min(expiry_time - self.retention, needed_since)

@@ -27,6 +27,7 @@ CREATE TABLE IF NOT EXISTS retained (
     id INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, at INTEGER, live_until INTEGER
 );
 CREATE TABLE IF NOT EXISTS intake (key TEXT PRIMARY KEY, value BLOB);
+CREATE TABLE IF NOT EXISTS forgotten (series INTEGER PRIMARY KEY);
 PRAGMA user_version = {FORMAT_VERSION};
 """
 _MERGE_POINT = """
@@ -57,6 +58,14 @@ selected(at, seconds, low, high, approximate) AS (
     SELECT max(at), max(seconds), min(low), max(high), max(approximate) FROM points
     WHERE bucket IN buckets AND series = :series AND at >= :since AND at < :until GROUP BY bucket
 )
+"""
+_PURGE_POINTS = """
+WITH RECURSIVE buckets(number) AS (
+    SELECT min(bucket) FROM points
+    UNION ALL SELECT (SELECT min(bucket) FROM points WHERE bucket > number)
+    FROM buckets WHERE number IS NOT NULL
+)
+DELETE FROM points WHERE bucket IN buckets AND series = ?
 """
 _EACH_POINT = "SELECT * FROM selected LIMIT :limit"
 _EACH_STEP = """
@@ -130,8 +139,21 @@ def update_live_until(connection: Connection, series: StoredSeries) -> None:
 
 
 def delete_series(connection: Connection, ids: Iterable[int]) -> None:
-    """Delete series. Their points, which are spread over the whole file, are left to expire."""
+    """Delete series. Their points are spread over the whole file, and stay until purged."""
     connection.executemany("DELETE FROM series WHERE id = ?", [(each,) for each in ids])
+
+
+def queue_purge(connection: Connection, ids: Iterable[int]) -> None:
+    connection.executemany("INSERT INTO forgotten VALUES (?)", [(each,) for each in ids])
+
+
+def purge_next_series(connection: Connection) -> bool:
+    """Delete the points of one forgotten series; return False if there is none."""
+    (series,) = connection.execute("SELECT min(series) FROM forgotten").fetchone()
+    if series is not None:
+        connection.execute("DELETE FROM forgotten WHERE series = ?", [series])
+        connection.execute(_PURGE_POINTS, [series])
+    return series is not None
 
 
 def oldest_bucket_end(connection: Connection) -> int | None:

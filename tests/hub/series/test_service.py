@@ -306,3 +306,20 @@ async def test_a_probe_confirms_a_corrected_hub_clock(hub):
     hub.clock.now += 2 * HOUR
     assert not await hub.send(sensors=[], backlog=True)
     assert await hub.send(sensors=[], backlog=True, at=NOW + 7200)
+
+
+async def test_the_points_of_a_forgotten_series_leave_the_file(hub):
+    await hub.send((-86_400, 1, 1, 1), (0, 2, 2, 2), sensors=["a", "b"])
+    forgotten, kept = hub.rows()
+    await hub.series.forget([forgotten])
+    hub.restart()
+    await hub.wait(60)
+    with closing(sqlite3.connect(hub.series.database.path)) as connection:
+        assert connection.execute("SELECT series FROM points").fetchall() == [(kept.id,)] * 2
+
+
+async def test_an_old_sqlite_is_named_and_acknowledges_nothing(hub, monkeypatch):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
+    with pytest.raises(StoreError, match=r"3\.35"):
+        await hub.send()
+    assert not hub.series.answers
