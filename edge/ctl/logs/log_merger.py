@@ -14,8 +14,11 @@ from node.logs.records import NANOS_PER_SECOND
 
 REORDER_DELAY = 0.3
 """Seconds that a log line is buffered for sorting. Devices poll for new lines every 0.1 s."""
-INITIAL_LINES_TIMEOUT = 2.0
-"""Seconds to wait at the start for every log's past lines before printing any."""
+INITIAL_LINES_TIMEOUT = 10.0
+"""Seconds to wait at the start for every log's past lines, which a slow device takes to send."""
+INITIAL_LINES_MAX = 50_000
+"""With more lines than this in memory, the wait ends after `LARGE_BACKLOG_TIMEOUT`."""
+LARGE_BACKLOG_TIMEOUT = 2.0
 CLOCK_SKEW_THRESHOLD = 5.0
 """A device's clock offset below this many seconds is ignored: it may be network latency."""
 
@@ -49,7 +52,9 @@ class LogMerger(Struct, kw_only=True):
     def pop_ready_lines(self, now: float, *, is_over: bool = False) -> list[LogLine]:
         """Return the lines whose reorder delay is over, oldest first; all if ``is_over``."""
         if not self._has_begun and not is_over:
-            if self.awaited and now < self.started_at + INITIAL_LINES_TIMEOUT:
+            is_large = len(self._waiting) > INITIAL_LINES_MAX
+            timeout = LARGE_BACKLOG_TIMEOUT if is_large else INITIAL_LINES_TIMEOUT
+            if self.awaited and now < self.started_at + timeout:
                 return []
             self._has_begun = is_over = True
         came_before = float("inf") if is_over else now - self.delay

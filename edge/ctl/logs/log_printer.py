@@ -51,14 +51,13 @@ class LogPrinter(Struct, kw_only=True):
 
     def run(self, targets: tuple[LogTarget, ...]) -> ExitCode:
         """Print until every log has ended; return the exit code."""
-        started = time.monotonic()
         # Fetch device keys and prompt for the passphrase before any thread starts.
         for target in targets:
             call_client.verify_enrolment(self.fleet, target.node)
         _ = self.fleet.operator_key
         is_alone = len(targets) == 1 and bool(targets[0].slot)
         delay = 0.0 if is_alone else REORDER_DELAY
-        merger = LogMerger(started_at=started, awaited=set(targets), delay=delay)
+        merger = LogMerger(started_at=time.monotonic(), awaited=set(targets), delay=delay)
         for target in targets:
             self._start_reader(target, self.request)
         if self.request.follow:

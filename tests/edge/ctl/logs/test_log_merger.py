@@ -70,3 +70,18 @@ def test_releases_all_lines_at_the_end():
     merger = caught_up()
     merger.add(lines("n1", 2, 1), 0.0)
     assert texts(merger.pop_ready_lines(0.0, is_over=True)) == ["1", "2"]
+
+
+def test_the_past_lines_of_a_slow_device_are_in_order():
+    merger = LogMerger(started_at=0.0, awaited={TWO})
+    merger.add(lines("n1", 1, 3), 0.5)
+    printed = merger.pop_ready_lines(5.0)
+    merger.add(lines("n2", 2), 6.0)
+    merger.mark_source_caught_up(TWO)
+    assert texts(printed + merger.pop_ready_lines(7.0)) == ["1", "2", "3"]
+
+
+def test_a_large_backlog_waits_only_briefly():
+    merger = LogMerger(started_at=0.0, awaited={ONE})
+    merger.add(lines("n1", 1) * 60_000, 0.5)
+    assert merger.pop_ready_lines(3.0)
