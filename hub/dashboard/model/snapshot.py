@@ -80,6 +80,12 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """The pending devices, then those that need approval for a secret or a copy of data."""
 
     @property
+    def alerting_sites(self) -> set[str]:
+        """Return the sites with an alert that needs attention, whatever their devices' states."""
+        active = (e for e in self.extras.alerts if not (e.is_resolving or e.is_advisory))
+        return {site for alert in active for site in alert.sites} - self.maintenance.keys()
+
+    @property
     def pending_devices(self) -> tuple[DeviceSummary, ...]:
         """Return the devices that run nothing until they are approved."""
         return tuple(each for each in self.devices.values() if each.state == "pending")

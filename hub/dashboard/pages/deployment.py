@@ -41,6 +41,7 @@ ROLLOUT_HEADLINES = {
     "done": "{new} is deployed.",
 }
 ACTIVE_ROLLOUT_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
+FINISHED_ROLLOUT_PHASES = frozenset({"done", "failed", "aborted", "idle"})
 
 
 class PendingReplica(Struct, frozen=True, kw_only=True):
@@ -90,6 +91,10 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     steps: Sequence[SuggestedAction]
     machines: Sequence[str]
     revisions: Sequence[tuple[Revision, Badge | None, str]]
+
+    @property
+    def is_in_progress(self) -> bool:
+        return bool(self.waves) and self.row.phase not in FINISHED_ROLLOUT_PHASES
 
 
 def build_page(
@@ -205,7 +210,7 @@ def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
 def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterator[PendingReplica]:
     """Yield unhealthy replicas, and those in started waves that have yet to pass health checks."""
     units = {replica.slot: replica for replica in row.units}
-    is_over = row.phase in {"done", "failed", "aborted", "idle"}
+    is_over = row.phase in FINISHED_ROLLOUT_PHASES
     for replica in replicas:
         unit = units.get(replica.row.slot)
         if unit and not is_over and _is_pending(row, unit):

@@ -1,6 +1,6 @@
 """The overview page: fleet health, items that need attention, sites, deployments."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -32,6 +32,7 @@ TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "new": ("tint-new", "new"),
 }
 """A site's worst badge → the CSS class and the label of its tile."""
+FAULT_BADGES = TILE_STYLES.keys() - {"new"}
 
 
 class SiteTile(Struct, frozen=True, kw_only=True):
@@ -84,7 +85,7 @@ def build_page(
         matching = [each for each in devices if filters.matches(each.search_text, each.badge)]
     sites = {each.site for each in matching}
     shown = (each for each in devices if each.site in sites)
-    tiles = site_tiles(shown, snapshot.maintenance)
+    tiles = site_tiles(shown, snapshot)
     drawn = tiles
     if len(tiles) > SITES_SHOWN_MAX:
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
@@ -109,13 +110,21 @@ def build_page(
     )
 
 
-def site_tiles(devices: Iterable[DeviceSummary], maintenance: Collection[str]) -> list[SiteTile]:
+def site_tiles(devices: Iterable[DeviceSummary], snapshot: DashboardSnapshot) -> list[SiteTile]:
     """Return a tile per site, sorted by name so that tiles never move.
 
     Sites under maintenance are not highlighted.
     """
-    tiles = (_tile(site, members) for site, members in group_by_site(devices))
-    return [_under_maintenance(each) if each.name in maintenance else each for each in tiles]
+    alerting = snapshot.alerting_sites
+    tiles = []
+    for site, members in group_by_site(devices):
+        tile = _tile(site, members)
+        if site in snapshot.maintenance:
+            tile = _under_maintenance(tile)
+        elif site in alerting and tile.badge not in FAULT_BADGES:
+            tile = replace(tile, tint="tint-warning", badge="warning", state="alert")
+        tiles.append(tile)
+    return tiles
 
 
 def _under_maintenance(tile: SiteTile) -> SiteTile:

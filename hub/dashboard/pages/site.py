@@ -66,12 +66,13 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     worst, count = next(iter(badges.items()))
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
     statuses = snapshot.rollouts.fleet.statuses
+    state = "alert" if name in snapshot.alerting_sites else "healthy"
     return SitePage(
         name=name,
         title=_title(name, devices),
         text=_text(devices),
         address=snapshot.addresses.get(name),
-        tab="healthy" if worst == "ok" else f"{count} {worst}",
+        tab=state if worst == "ok" else f"{count} {worst}",
         attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
         mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),
         timeline=_timeline(snapshot, name),

@@ -336,8 +336,10 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
     )
     if title := SENSOR_TITLES.get(alert.kind):
         place = f" at {join_truncated(alert.sites)}" if alert.sites else ""
-        item = replace(item, title=title + place)
-    return replace(item, badge="busy", advice="") if alert.is_resolving else item
+        item = replace(item, title=title + place, text=f"{alert.text}.")
+    if alert.is_resolving:
+        return replace(item, badge="busy", title=f"Recovered: {item.title}", advice="")
+    return item
 
 
 def _alert_subject(alert: AlertRow, name: str, snapshot: DashboardSnapshot) -> Subject:

@@ -186,3 +186,22 @@ def test_charts_are_accessible_on_a_narrow_phone(look, theme):
     page = look("/nodes/north-1", {"width": 320, "height": 640}, color_scheme=theme)
     result = Axe().run(page)
     assert not result.violations_count, result.generate_report()
+
+
+def test_a_focused_part_is_updated_once_it_is_idle(fleet, look):
+    page = look("/")
+    control_timers(page)
+    link = page.locator("#deployments").get_by_role("link", name="cold", exact=True)
+    link.focus()
+    fleet.deploy("later")
+    page.clock.fast_forward("00:15")
+    expect(page.locator("#deployments")).to_contain_text("later", timeout=20_000)
+    expect(link).to_be_focused()
+
+
+def test_the_list_of_devices_replaces_the_map(look):
+    page = look("/")
+    expect(page.locator("#rows")).to_be_hidden()
+    page.get_by_label("List", exact=True).check()
+    expect(page.locator("#rows")).to_be_visible()
+    expect(page.locator("#sites")).to_be_hidden()

@@ -86,6 +86,7 @@ function preview() {
 function setState(state, badge, text) {
   document.body.dataset.state = state;
   $("#status i").className = `badge ${badge}`;
+  $("#status").hidden = !text;
   $("#status span").textContent = text;
   $("#submit").hidden = state !== "preview";
   $("#question").hidden = state !== "preview" || !$("#question b").textContent;

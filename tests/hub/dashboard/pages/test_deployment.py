@@ -4,7 +4,7 @@ from msgspec.structs import replace
 from edge.model import Hours
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
-from hub.dashboard.pages import deployment
+from hub.dashboard.pages import deployment, router
 from hub.dashboard.pages.deployment import DeploymentPage
 from hub.dashboard.parts.times import TimeFormatter
 from tests.support import builders, corner_shops, rollout_hub
@@ -46,6 +46,18 @@ def test_title_and_commands_match_the_rollout_phase(hub: Hub, title: str, steps:
     assert result.title == title
     commands = [f"edgectl rollout {step} web" for step in steps.split()]
     assert [each.command for each in result.steps] == commands
+
+
+def test_a_finished_rollout_has_the_headings_of_a_deployment_at_rest() -> None:
+    def section(hub: Hub) -> str:
+        taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
+        return router.render_page("/deployments/web", "", taken, hub.now).parts["units"]
+
+    hub = rollout_hub.past_canary()
+    hub.prove(2, rollout_hub.N2, rollout_hub.N3)
+    hub.decide()
+    assert page(hub).row.phase == "done"
+    assert section(hub) == section(Hub())
 
 
 def test_actions_describe_their_effect() -> None:

@@ -1,5 +1,6 @@
 import pytest
 
+from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import filters, fleet
@@ -76,3 +77,19 @@ def test_large_site_shows_counts_instead_of_badges() -> None:
     shops.site("depot", [f"gate-{number}" for number in range(40)])
     (tile,) = page(snapshot.take_snapshot(shops.settle().state, DashboardExtras(), shops.now)).tiles
     assert (tile.badges, tile.counts) == ((), {"ok": 40})
+
+
+@pytest.mark.parametrize("kind", ["metric-limit", "metric-missing", "address-down"])
+def test_an_alert_marks_its_tile_and_its_heading_until_it_resolves(kind) -> None:
+    shops = corner_shops.healthy_fleet()
+    pages = []
+    for is_over in (False, True):
+        alert = AlertRow(
+            id="a", kind=kind, text="t", began_at=1, sites=("store-2",), is_resolving=is_over
+        )
+        extras = DashboardExtras(alerts=(alert,))
+        pages.append(page(snapshot.take_snapshot(shops.state, extras, shops.now)))
+    active, resolving = pages
+    assert [each.name for each in active.tiles if each.tint] == ["store-2"]
+    assert not any(each.tint for each in resolving.tiles)
+    assert active.attention[0].title != resolving.attention[0].title
