@@ -4,6 +4,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 
+from msgspec.structs import replace
+
 from edge import rollout_status, secret_values, tls
 from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow, UnplacedRow
@@ -75,6 +77,16 @@ def collect_rows(fleet: Fleet) -> FleetRows:
         missed_deletions=review.missed_deletions,
         lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
     )
+
+
+def add_series(fleet: Fleet, rows: FleetRows) -> FleetRows:
+    """Add the series of this operator's deployments that have alert rules."""
+    series = {}
+    with suppress(ConfigError):  # the hub is too old to have series
+        for each in fleet.permitted_deployments():
+            if any(workload.alerts for workload in each.workloads):
+                series[each.name] = tuple(fleet.hub.list_series({"deployment": each.name}))
+    return replace(rows, series=series)
 
 
 def fetch_alerts(fleet: Fleet) -> tuple[AlertRow, ...]:

@@ -72,9 +72,14 @@ _CHECKS = (
     replicas.check_drains,
     sensors.check_limits,
     sensors.check_silence,
+    sensors.check_rules,
     sensors.check_storage,
     hubs.check_rejections,
 )
+_RECOMPUTED_ALERTS = frozenset(
+    {"data-left-behind", "volume-vanished", "device-degraded", "work-unplaced", "job-failed"}
+)
+"""Every view finds all subjects of these alerts itself, so any other subject has recovered."""
 
 
 def find_problems(rows: FleetRows) -> tuple[Problem, ...]:
@@ -91,8 +96,9 @@ def other_alerts(alerts: Iterable[AlertRow], shown: Iterable[Problem]) -> list[A
             covered.add(
                 ("flapping", replicas.restart_key(problem.subject.slot, problem.subject.node))
             )
-    return [
-        alert
-        for alert in alerts
-        if not alert.subjects or any((alert.kind, name) not in covered for name in alert.subjects)
-    ]
+    return [alert for alert in alerts if not _is_covered(alert, covered)]
+
+
+def _is_covered(alert: AlertRow, covered: set[tuple[str | None, str]]) -> bool:
+    matches = [(alert.kind, name) in covered for name in alert.subjects]
+    return any(matches) and (all(matches) or alert.kind in _RECOMPUTED_ALERTS)

@@ -30,6 +30,7 @@ REPLACE_ADVICE = (
 KIND_BY_FAULT = {
     legacy_status.RUNTIME_PROBLEM: Kind.RUNTIME_FAILED,
     "metrics-dropped": Kind.METRICS_DROPPED,
+    "metrics-rule-refused": Kind.METRICS_DROPPED,
 }
 INTENDED_STATES = frozenset({"cordoned", "drained"})
 DOWN_STATES = frozenset({"dead", "offline"})

@@ -133,6 +133,7 @@ class Kind(Enum):
 
     METRIC_LIMIT = _Names("metrics", "metric-limit")
     METRIC_MISSING = _Names("metrics", "metric-missing")
+    RULE_UNMATCHED = _Names("metrics")
     METRICS_DROPPED = _Names("metrics", "metrics-dropped")
     METRICS_DELAYED = _Names("hub", "metrics-delayed")
 
@@ -211,6 +212,8 @@ class Problem(Struct, frozen=True, gc=False):
     began_at: float = 0.0
     """For a problem that is found in recorded data: its own start, and its end if it is over."""
     ended_at: float = 0.0
+    rule: str = ""
+    """The name of a workload's alert rule."""
 
     @property
     def needs_attention(self) -> bool:

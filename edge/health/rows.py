@@ -10,6 +10,7 @@ from edge.api.blobs import ImageStore
 from edge.api.deployments import RolloutRow, UnplacedRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Deployment
 from edge.health.problems import Problem
@@ -52,6 +53,7 @@ class SilentSensor(Struct, frozen=True):
     """The end of its newest window, or 0."""
     is_overdue: bool
     """False while its readings may still be on their way."""
+    rule: str = ""
 
 
 class WorkloadRows(Struct, frozen=True):
@@ -120,6 +122,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     """Secret name → the devices that lack its newest version."""
     unapproved_devices: Mapping[str, frozenset[str]] = {}
     """Deployment name → the devices that are not approved to receive its secrets."""
+    series: Mapping[str, Sequence[SeriesRow]] = {}
+    """Deployment name → all its series, if its alert rules are to be checked."""
 
     # Known only to the hub.
     reported_at: Mapping[str, float] = {}

@@ -1,15 +1,21 @@
 """Application metrics that are beyond a limit, missing, delayed or lost."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 
+from edge.api.series import SeriesRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows, SeriesExcursion
-from edge.telemetry.excursions import REPEAT_INTERVAL, format_series
+from edge.model.metrics import AlertRule
+from edge.names import workload_of
+from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, format_series, matches_sensor
+from edge.text_utils import join_truncated
 from edge.units import MINUTE
 
 RECOVERY_TIME = 2 * MINUTE
 """Seconds within the limit until an alert ends, unless the value has crossed it repeatedly."""
+FIRST_READING_TIME = 10 * MINUTE
+"""Seconds after a deploy in which a workload need not have recorded anything."""
 
 
 def check_limits(rows: FleetRows) -> Iterator[Problem]:
@@ -25,11 +31,10 @@ def is_current(row: SeriesExcursion, now: float) -> bool:
     if row.excursion.is_interrupted:
         return False
     is_end_due = row.notified_until < row.excursion.ended_at
-    return row.has_alert and (is_end_due or not _has_recovered(row, now))
+    return row.has_alert and (is_end_due or not has_recovered(row.excursion, now))
 
 
-def _has_recovered(row: SeriesExcursion, now: float) -> bool:
-    excursion = row.excursion
+def has_recovered(excursion: Excursion, now: float) -> bool:
     return now - excursion.ended_at >= (REPEAT_INTERVAL if excursion.is_repeated else RECOVERY_TIME)
 
 
@@ -39,7 +44,7 @@ def _is_firing(row: SeriesExcursion, now: float) -> bool:
     if excursion.is_interrupted:
         return False
     has_returned = excursion.is_repeated and 0 < row.notified_until <= excursion.last_at
-    return not excursion.ended_at or (has_returned and not _has_recovered(row, now))
+    return not excursion.ended_at or (has_returned and not has_recovered(excursion, now))
 
 
 def limit_problem(row: SeriesExcursion, now: float) -> Problem:
@@ -47,25 +52,29 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
     excursion = row.excursion
     limit = excursion.limit
     ended_at = min(excursion.ended_at, now)  # its last window may still be open
-    state = f"{limit.side} {limit.value:g}{' repeatedly' if excursion.is_repeated else ''}"
-    period = f"has been {state} since {_format_time(excursion.began_at)}"
+    began_at = excursion.alert_began_at
+    is_repeated = excursion.repeated_at > began_at
+    state = f"{limit.side} {limit.value:g}{' repeatedly' if is_repeated else ''}"
+    period = f"has been {state} since {_format_time(began_at)}"
     if ended_at:
-        period = f"was {state} from {_format_time(excursion.began_at)} to {_format_time(ended_at)}"
-    elif excursion.repeated_at:
+        period = f"was {state} from {_format_time(began_at)} to {_format_time(ended_at)}"
+    elif is_repeated:
         period += f", this time since {_format_time(excursion.repeated_at)}"
     period += " UTC (approximate times)" if excursion.is_approximate else " UTC"
     if excursion.is_interrupted:
         period += ", when its workload stopped"
     extreme = "lowest" if limit.side == "below" else "peak"
     name = format_series(row.key)
+    heading = format_heading([row.site], [limit.rule])
     subject = deployment_subject(f"{name} ({limit.name})", row.site)
     return Problem(
         Kind.METRIC_LIMIT,
         subject,
         "warning" if _is_firing(row, now) else "uncertain",
-        f"{name} {period}, {extreme} {excursion.peak:g} (rule {limit.rule})",
+        f"{heading}: {name} {period}, {extreme} {excursion.peak:g}",
         f"edgectl metrics {subject.deployment}",
-        began_at=excursion.began_at,
+        rule=limit.rule,
+        began_at=began_at,
         ended_at=ended_at,
     )
 
@@ -74,7 +83,7 @@ def check_silence(rows: FleetRows) -> Iterator[Problem]:
     online = {each.site for each in rows.devices.values() if each.reporting}
     for row in rows.silent_sensors:
         subject = deployment_subject(format_series(row.key), row.site)
-        summary = f"{subject.name} has no readings"
+        summary = f"{format_heading([row.site], [row.rule])}: {subject.name} has no readings"
         remedy = "check the sensor, and the names in the alert rule"
         if row.last_at:
             summary += f" since {_format_time(row.last_at)} UTC"
@@ -90,7 +99,41 @@ def check_silence(rows: FleetRows) -> Iterator[Problem]:
             summary,
             f"edgectl metrics {subject.deployment}; {remedy}",
             code="site-offline" if is_offline else "",
+            rule=row.rule,
         )
+
+
+def format_heading(sites: Iterable[str], rules: Iterable[str]) -> str:
+    """Return the start of a sensor alert, which must survive in a truncated email subject."""
+    parts = (join_truncated(sorted(set(names) - {""})) for names in (sites, rules))
+    return ": ".join(filter(None, parts))
+
+
+def check_rules(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the alert rules that match no series at any site, and so cannot fire."""
+    for workload in rows.workloads:
+        deployment = rows.effective.get(workload.deployment.name, workload.deployment)
+        spec = deployment.workloads_by_name.get(workload.replicas[0].workload)
+        if spec is None or deployment.name not in rows.series:
+            continue
+        own = [e for e in rows.series[deployment.name] if workload_of(e.source) == spec.name]
+        if not own and abs(rows.now - deployment.issued_at) < FIRST_READING_TIME:
+            continue
+        for name, rule in spec.alerts.items():
+            if mismatch := _describe_mismatch(rule, own):
+                subject = deployment_subject(f"{deployment.name}/{spec.name} {name}")
+                summary = f"alert rule {name} of {deployment.name}/{spec.name} {mismatch}"
+                advice = f"edgectl metrics {deployment.name}, and compare the names in the rule"
+                yield Problem(Kind.RULE_UNMATCHED, subject, "notice", summary, advice)
+
+
+def _describe_mismatch(rule: AlertRule, series: Sequence[SeriesRow]) -> str:
+    sensors = {each.sensor for each in series if each.metric == rule.metric}
+    if not sensors:
+        known = join_truncated(sorted({each.metric for each in series})) or "none yet"
+        return f"matches no series: there is no metric {rule.metric} (recorded: {known})"
+    unmatched = [p for p in rule.sensors if not any(matches_sensor(p, each) for each in sensors)]
+    return f"matches no sensor {join_truncated(unmatched)} with {rule.metric}" if unmatched else ""
 
 
 def check_storage(rows: FleetRows) -> Iterator[Problem]:

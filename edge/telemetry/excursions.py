@@ -61,6 +61,12 @@ class Excursion(Struct, frozen=True):
     """Whether it ended because its workload stopped, and not with a reading."""
     repeated_at: float = 0.0
     """When the value last crossed the limit again, or 0."""
+    reopened_at: float = 0.0
+    """When it did so after its alert had ended, or 0. The peak counts from then."""
+
+    @property
+    def alert_began_at(self) -> float:
+        return self.reopened_at or self.began_at
 
     def overlaps(self, since: float, until: float) -> bool:
         return self.began_at <= until and (not self.ended_at or self.ended_at >= since)
@@ -75,6 +81,8 @@ class ExcursionTracker(Struct):
     pending: Excursion | None = None
     """An excursion that has not yet lasted for the limit's duration."""
     newest: SeriesPoint | None = None
+    resolved_at: float = 0.0
+    """The end of the last excursion whose alert has ended. The caller sets it."""
 
     @property
     def active(self) -> Excursion | None:
@@ -121,9 +129,13 @@ class ExcursionTracker(Struct):
         self.pending = None
         if self.excursions and new.began_at - self.excursions[-1].ended_at <= REPEAT_INTERVAL:
             old = self.excursions.pop()
-            peak = self.limit.worst(old.peak, new.peak)
+            if old.last_at < self.resolved_at <= new.began_at:
+                new = replace(new, reopened_at=new.began_at)
+            else:
+                peak = self.limit.worst(old.peak, new.peak)
+                new = replace(new, reopened_at=old.reopened_at, peak=peak)
             new = replace(new, repeated_at=new.began_at)
-            new = replace(new, began_at=old.began_at, peak=peak, is_repeated=True)
+            new = replace(new, began_at=old.began_at, is_repeated=True)
             new = replace(new, is_approximate=old.is_approximate or new.is_approximate)
         self.excursions.append(new)
 

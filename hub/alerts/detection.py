@@ -85,6 +85,7 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
             only_sustains=all(each.sites <= silenced for each in certain),
             began_at=first.began_at,
             ended_at=first.ended_at,
+            rule=first.rule,
             is_site_offline=first.code == "site-offline",
             is_advisory=all(each.kind in ADVISORY_KINDS for each in group),
         )

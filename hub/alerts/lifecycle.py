@@ -21,6 +21,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct, field, structs
 
 from edge.api.alerts import CRITICAL_KINDS, AlertKind
+from edge.health.sensors import format_heading
 from edge.text_utils import join_truncated
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 
@@ -350,9 +351,13 @@ def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> 
     return _with_period(structs.replace(extended, text=text, advice=advice), problems)
 
 
-def _format_details(problems: Sequence[DetectedProblem]) -> str:
+def _format_details(problems: Sequence[DetectedProblem], heading: str = "") -> str:
     """List the problems of reachable sites, then the offline sites."""
-    texts = [each.text or each.subject for each in problems if not each.is_site_offline]
+    texts = [
+        each.text.removeprefix(f"{heading}: ") or each.subject
+        for each in problems
+        if not each.is_site_offline
+    ]
     parts = [join_truncated(texts, separator="; ")] if texts else []
     if offline := [each.site for each in problems if each.is_site_offline]:
         parts.append(
@@ -371,6 +376,11 @@ def summarise_alert(
     needs_details = kind.startswith("metric") or any(each.is_advisory for each in problems)
     if needs_details and len(problems) == len(subjects):  # no other view may have them
         first = min(problems, key=lambda each: each.is_site_offline)
+        if kind in SENSOR_KINDS:
+            leading = [each for each in problems if each.is_site_offline == first.is_site_offline]
+            heading = format_heading((e.site for e in leading), (e.rule for e in leading))
+            details = _format_details(problems, heading)
+            return f"{heading}: {len(subjects)} {summary}: {details}", first.advice or advice
         return f"{len(subjects)} {summary}: {_format_details(problems)}", first.advice or advice
     if kind == "certificate-ending" and problems:  # `doctor` knows most only from this alert
         advice = problems[0].advice or advice

@@ -33,6 +33,7 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     began_at: float = 0.0
     """As in `Problem`."""
     ended_at: float = 0.0
+    rule: str = ""
     is_site_offline: bool = False
     """Whether an outage of the whole site explains the problem."""
     is_advisory: bool = False

@@ -66,32 +66,32 @@ class SilenceDetector:
             announced = inputs.uploads.get(row.node, DeviceUpload()).send_every
             intervals = {each.key: each.send_every for each in own}
             longest = max(intervals.values(), default=0)
-            for key, last_at, missing_for in _expected_series(source, workload, own):
+            for key, last_at, missing_for, rule in _expected_series(source, workload, own):
                 send_every = max(announced, intervals.get(key, longest))
                 since = max(last_at, self._started_at[source])
                 if not last_at:
                     since = unmatched_since[key] = self._unmatched_since.get(key, now)
                 if now >= last_at + missing_for + send_every + DELIVERY_TIME:
                     is_overdue = inputs.is_overdue(row.node, since + missing_for, send_every)
-                    silent.append(SilentSensor(key, row.site, last_at, is_overdue))
+                    silent.append(SilentSensor(key, row.site, last_at, is_overdue, rule))
         self._unmatched_since = unmatched_since
         return silent
 
 
 def _expected_series(
     source: str, workload: Workload, own: Sequence[StoredSeries]
-) -> Iterator[tuple[SeriesKey, float, float]]:
-    """Yield series and unmatched patterns, with their last reading and shortest ``missing_for``."""
+) -> Iterator[tuple[SeriesKey, float, float, str]]:
+    """Yield series and unmatched patterns, with their last reading and their strictest rule."""
     for series in own:
         rules = matching_rules(workload, series.key)
-        if periods := [rule.missing_for for _, rule in rules if rule.missing_for]:
-            yield series.key, series.last_seen_at, min(periods)
+        if periods := [(rule.missing_for, name) for name, rule in rules if rule.missing_for]:
+            yield series.key, series.last_seen_at, *min(periods)
     seen = {each.key for each in own}
-    expecting = (rule for rule in workload.alerts.values() if rule.missing_for)
-    for rule in sorted(expecting, key=lambda each: each.missing_for):
+    expecting = ((name, rule) for name, rule in workload.alerts.items() if rule.missing_for)
+    for name, rule in sorted(expecting, key=lambda each: each[1].missing_for):
         sensors = [each.key.sensor for each in own if each.key.name == rule.metric]
         for pattern in rule.sensors or ("*",):
             key = SeriesKey(source, pattern, rule.metric)
             if key not in seen and not any(matches_sensor(pattern, each) for each in sensors):
                 seen.add(key)
-                yield key, 0.0, rule.missing_for
+                yield key, 0.0, rule.missing_for, name

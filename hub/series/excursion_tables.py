@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import decoding
+from edge.health import sensors
 from edge.health.rows import SeriesExcursion
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker
 from edge.telemetry.series import READING_AGE_MAX, SeriesBatch, SeriesKey
@@ -34,6 +35,9 @@ _SAVE_EXCURSION = """
 INSERT INTO excursions VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET
     ended_at = excluded.ended_at, excursion = excluded.excursion
 WHERE excursion != excluded.excursion
+"""
+_NOTIFIED_END = """
+SELECT has_alert FROM excursions WHERE (series, name, began_at) = (?, ?, ?) AND notified_until >= ?
 """
 _CURRENT_EXCURSIONS = """
 SELECT series, excursion, notified_until, has_alert FROM excursions WHERE rowid IN (
@@ -138,6 +142,21 @@ class ExcursionReview(Struct, kw_only=True):
             watch.advance(series, upload, limits)
         else:
             watch.interrupt(series, upload)
+        for tracker in watch.trackers.values():
+            self._record_resolution(connection, series, tracker)
+
+    def _record_resolution(
+        self, connection: Connection, series: StoredSeries, tracker: ExcursionTracker
+    ) -> None:
+        """Once an alert has ended, let the next crossing have its own start and peak."""
+        if not tracker.excursions or tracker.excursions[-1].ended_at <= tracker.resolved_at:
+            return
+        last = tracker.excursions[-1]
+        identity = (series.id, last.limit.name, last.began_at)
+        if notified := connection.execute(_NOTIFIED_END, (*identity, last.ended_at)).fetchone():
+            (has_alert,) = notified
+            if not has_alert or last.is_interrupted or sensors.has_recovered(last, self.now):
+                tracker.resolved_at = last.ended_at
 
     def _replay(
         self,

@@ -150,7 +150,8 @@ class SeriesWatch(Struct, omit_defaults=True):
         Excursions away from the changed range stay as they are: they had the rules of their time.
         """
         limit = _slowest_limit(periods)
-        tracker = self.trackers[limit.name] = ExcursionTracker(limit)
+        resolved_at = self.trackers.get(limit.name, ExcursionTracker(limit)).resolved_at
+        tracker = self.trackers[limit.name] = ExcursionTracker(limit, resolved_at=resolved_at)
         notified = {each.excursion.began_at for each in stored if each.notified_until}
         self._feed(tracker, periods, points, notified)
         changed_since, until = self.changed or (0.0, 0.0)

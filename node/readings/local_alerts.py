@@ -52,7 +52,7 @@ class _WatchedSeries(Struct):
             if window.end <= until:
                 del self.open_windows[window.id]
                 for tracker in self.trackers.values():
-                    tracker.add(_to_point(window))
+                    _add_window(tracker, window)
         self.closed_until = max(self.closed_until, until)
         for tracker in self.trackers.values():
             tracker.advance(until)
@@ -63,7 +63,7 @@ class _WatchedSeries(Struct):
         for name, tracker in self.trackers.items():
             preview = replace(tracker, excursions=list(tracker.excursions))
             for window in sorted(self.open_windows.values(), key=lambda each: each.at):
-                preview.add(_to_point(window))
+                _add_window(preview, window)
             if preview.excursions:
                 latest[name] = preview.excursions[-1]
         return latest
@@ -111,7 +111,7 @@ class LocalAlerts:
                 "state": each.limit.side,
                 "limit": each.limit.value,
                 "peak": each.peak,
-                "since": each.began_at,
+                "since": each.alert_began_at,
             }
             for key in sorted(self._series)
             for each in self._series[key].latest.values()
@@ -171,5 +171,7 @@ class LocalAlerts:
         self._booted_at = booted_at
 
 
-def _to_point(window: SeriesWindow) -> SeriesPoint:
-    return SeriesPoint(window.start, window.seconds, window.low, window.last, window.high)
+def _add_window(tracker: ExcursionTracker, window: SeriesWindow) -> None:
+    tracker.add(SeriesPoint(window.start, window.seconds, window.low, window.last, window.high))
+    if tracker.excursions:  # a local alert ends as soon as its excursion does
+        tracker.resolved_at = tracker.excursions[-1].ended_at

@@ -9,7 +9,7 @@ import pytest
 from edge import topics
 from edge.mqtt.events import MqttMessage
 from edge.units import MIB
-from tests.support import builders, real_hub
+from tests.support import builders, fake_devices, hubs, real_hub, registries
 from tests.support.disks_and_cgroups import tmpfs
 from tests.support.real_hub import FLEET
 from tests.support.series_batches import encode_batch
@@ -18,6 +18,17 @@ pytestmark = pytest.mark.long
 N1 = builders.Device("n1")
 SERIES = topics.telemetry_series(FLEET, N1.name)
 STORED = topics.stored(FLEET, N1.name)
+RULES = """
+name = "cold"
+
+[workload.mqtt]
+image = "REGISTRY/web:1"
+every = "site"
+telemetry = true
+alerts.correct = { metric = "temp_c", sensors = ["free*"], above = 9 }
+alerts.wrong-metric = { metric = "app_temp_c", above = 9 }
+alerts.wrong-sensor = { metric = "temp_c", sensors = ["freezer", "fridge"], above = 9 }
+"""
 
 
 async def subscribe(device):
@@ -83,3 +94,28 @@ async def test_a_hub_with_a_full_disk_acknowledges_no_points(tmp_path):
             (disk / "filler").unlink()
             assert await exchange(device, encode_batch(at=now)) == ["b1"]
         assert count_points(hub) == 1
+
+
+def test_doctor_lists_the_rules_that_match_no_series(tmp_path):
+    with (
+        registries.registry(tmp_path) as registry,
+        hubs.site(tmp_path) as hub,
+        fake_devices.device_runner() as devices,
+    ):
+        registry.image("web", "1")
+        address = ("--hub", hub.url, "--fingerprint", hub.init())
+        hub.start()
+        hub.edgectl("fleet", "init", "shop", *address, "--no-passphrase")
+        devices.join("n1", hub.edgectl("token", "create", "--site", "home").stdout)
+        hub.until("n1 is ready", lambda: "ready" in hub.edgectl("get", "nodes").stdout)
+        manifest = tmp_path / "cold.toml"
+        manifest.write_text(RULES.replace("REGISTRY", registry.name))
+        hub.edgectl("deploy", str(manifest), "--yes")
+        assert "wrong-" not in hub.edgectl("doctor").stdout, "the first reading is not due yet"
+        device = devices.puppets["n1"]
+        devices.complete(device.send_series(encode_batch(at=int(time.time()))))
+        hub.until("the batch is stored", lambda: device.received["stored"])
+        findings = hub.edgectl("doctor", "-o", "json").stdout
+        assert "wrong-metric" in findings
+        assert "wrong-sensor" in findings
+        assert "correct" not in findings

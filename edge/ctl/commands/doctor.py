@@ -48,7 +48,7 @@ def diagnose(
     context_ok = findings.passed_finding("context", f"{fleet.name}, fleet {fleet.context.fleet}")
     with fleet:
         try:
-            rows = health_rows.collect_rows(fleet)
+            rows = health_rows.add_series(fleet, health_rows.collect_rows(fleet))
             alerts = health_rows.fetch_alerts(fleet)
             local = _collect_local_state(fleet, rows)
         except EdgeError as error:

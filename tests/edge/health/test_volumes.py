@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.api.alerts import AlertRow
 from edge.ctl.deploy.revisions import overrides
 from edge.documents import schemas
 from edge.health import Kind
@@ -153,6 +154,17 @@ def test_a_diverged_volume_is_reported_until_a_workload_mounts_it():
     assert fleet.findings() == [("volumes", "problem")]
     fleet.deploy(database(volumes=(Volume(source=DIVERGED.volume, target="/data"),)))
     assert problem.subject + " has diverged" not in str(fleet.problems("data-left-behind"))
+
+
+def test_a_diverged_volume_is_listed_once_while_its_alert_has_a_recovered_subject():
+    fleet = ReplicatingFleet(primary())
+    fleet.reported["n3"] = {"volumes": (DIVERGED,)}
+    fleet.settle()
+    (problem,) = fleet.problems("data-left-behind")
+    subjects = (problem.subject, DB)
+    alert = AlertRow(id="a", kind=problem.kind, text=problem.text, began_at=NOW, subjects=subjects)
+    taken = snapshot.take_snapshot(fleet.state, snapshot.DashboardExtras(alerts=(alert,)), LATER)
+    assert sum(problem.subject in each.title for each in attention.list_items(taken)) == 1
 
 
 def test_the_deployment_page_shows_the_age_of_each_copy():

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack
 from datetime import datetime
@@ -265,7 +266,42 @@ async def test_a_value_that_hovers_at_the_limit_does_not_flood(room, period):
     await room.live({minute: COLD if minute % period else WARM for minute in range(90)})
     await room.live(curve(90, 110))
     assert len(room.notified()) <= 4
-    assert room.periods()[-1] == (at(0), at(89 // period * period + 1))
+    assert room.periods()[1] == (at(0), at(1))
+    assert room.periods()[-1] == (at(period), at(89 // period * period + 1))
+
+
+@pytest.mark.parametrize("duration", [0.0, 120.0])
+@pytest.mark.parametrize("is_replayed", [False, True])
+async def test_a_second_alert_has_its_own_start_and_peak(room, duration, is_replayed):
+    await room.deploy(above=-15.0, duration=duration)
+    await room.live(dict.fromkeys(range(4), 99.5) | curve(4, 10))
+    await room.restart()
+    await room.live(curve(10, 14, range(10, 14)))
+    if is_replayed:
+        await room.send({12: WARM + 1})
+    await room.live(curve(14, 40, range(18, 22)))
+    assert room.periods() == [(at(0), 0), (at(0), at(4)), (at(10), 0), (at(10), at(22))]
+    assert ["99.5" in each.text for each in room.notified()] == [True, True, False, False]
+
+
+@pytest.mark.parametrize("count", [1, 2])
+async def test_an_alert_leads_with_its_site_and_rule(room, count):
+    await room.deploy(above=-15.0, missing_for=120.0)
+    await room.wait(1)
+    for number in range(count):
+        await room.send({0: WARM}, f"f{number}")
+    await room.wait(10)
+    for kind in ("metric-limit", "metric-missing"):
+        (alert,) = room.notified(kind)
+        assert alert.count == count
+        assert re.findall(r"\w+", alert.text)[:2] == ["home", "warm"]
+
+
+async def test_a_refused_series_with_a_rule_raises_an_alert(room):
+    problem = DeviceProblem(kind="metrics-rule-refused", summary="s", advice="a")
+    await room.report(problems=(problem,))
+    await room.wait(5)
+    assert [each.subjects for each in room.notified("metrics-dropped")] == [("n1",)]
 
 
 async def test_an_excursion_that_was_notified_as_over_gets_an_update_when_it_resumes(room):
@@ -274,10 +310,10 @@ async def test_an_excursion_that_was_notified_as_over_gets_an_update_when_it_res
         await room.wait(start + 6)
         await room.send(curve(start, start + 6, range(start + 1, start + 4)))
     await room.live(curve(12, 18, range(14, 15)))  # shorter than the rule's duration
-    assert room.periods() == [(at(1), at(4)), (at(1), 0)]
+    assert room.periods() == [(at(1), at(4)), (at(7), 0)]
     await room.restart()
     await room.live(curve(18, 23, range(18, 23)))
-    assert room.periods()[2:] == [(at(1), 0)]
+    assert room.periods()[2:] == [(at(7), 0)]
     assert room.notified()[1].id == room.notified()[2].id
 
 

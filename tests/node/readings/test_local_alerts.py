@@ -90,3 +90,10 @@ async def test_an_alert_sends_only_its_own_open_window_at_once(tmp_path):
     assert device.hub.points == {(KEY, START): (-18, 7, 7)}
     await device.measure(-19, 60)
     assert device.hub.points[KEY, START] == (-19, -19, 7)
+
+
+async def test_a_second_alert_has_its_own_start_and_peak(tmp_path):
+    device = Freezer(tmp_path, 0.0)
+    for value in (30, -18, 7):
+        await device.measure(value, 120)
+    assert [(each["peak"], each["since"]) for each in device.active()] == [(7, START + 240)]
