@@ -45,9 +45,10 @@ def split_request(points: Points, refusal: Refusal, refused: AbstractSet[int]) -
 
 def is_backlog(points: Points, refusal: Refusal, now: float, *, is_late: bool) -> bool:
     """Return whether the receiver needs a longer out-of-order window for these points."""
-    if is_late:
-        return refusal.cause in BACKLOG_CAUSES
-    return refusal.cause == "too-old" and not move_to_window_ends(points, now)
+    if refusal.cause not in BACKLOG_CAUSES:
+        return False
+    applies_to_all = refusal.cause == "too-old" or len({each.series for each in points}) == 1
+    return is_late or (applies_to_all and not move_to_window_ends(points, now))
 
 
 def move_to_window_ends(points: Points, now: float) -> dict[QueuedPoint, QueuedPoint]:

@@ -110,6 +110,16 @@ async def test_the_rest_of_a_refused_request_stays_in_order(writer, server, stat
     assert accepted == [-30, -20, -10]
 
 
+@pytest.mark.parametrize("reply", [b"out of bounds", b"out of order sample"])
+async def test_a_refused_backlog_takes_few_requests(writer, server, reply):
+    exporter = create_exporter(writer, server)
+    refuse(server, b"freezer", reply)
+    await store(writer, *range(-200, -100))
+    await exporter.export_queued()
+    assert len(server.posted) <= 3
+    assert "dropped 100 " in loss(writer)
+
+
 async def test_retry_after_is_obeyed(writer, server, monkeypatch):
     exporter = create_exporter(writer, server)
     await store(writer, 0)
