@@ -43,7 +43,7 @@ def find_units(
     for record in records:
         spec = units.describe_unit(record.unit, deployments)
         is_detached = record.history.is_retired or spec.settings is not None
-        is_detached = is_detached or _awaits_newest_revision(site, record.unit, deployments)
+        is_detached = is_detached or _is_unmounted(record.unit, deployments)
         detached = UnitSpec(unit=record.unit, is_detached=True)
         result.specs[record.unit.id] = detached if is_detached else spec
     excluded = set(_removed_without_data(replicas, deployments))
@@ -62,14 +62,12 @@ def find_units(
     return result
 
 
-def _awaits_newest_revision(
-    site: SiteObservation, unit: Unit, deployments: Mapping[str, Deployment]
-) -> bool:
-    """Return whether a rollback has unmounted a unit's replicated volumes.
+def _is_unmounted(unit: Unit, deployments: Mapping[str, Deployment]) -> bool:
+    """Return whether an edit or a rollback has unmounted all of a unit's volumes.
 
-    Their records must stay, so that a corrected revision finds the newest data.
+    Their records stay, as after a deletion, so that a later revision finds the newest data.
     """
-    if not units.describe_unit(unit, site.agent.ledger.deployments).settings:
+    if unit.deployment not in deployments:
         return False
     mounted = volumes.all_named_volumes(deployments[unit.deployment].workloads)
     return bool(unit.volumes) and mounted.isdisjoint(unit.volumes)
