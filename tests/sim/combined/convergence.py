@@ -245,6 +245,8 @@ def _placement_causes(
         others = (each for newest in facts.newest.values() for each in newest.workloads)
         if any(each.ports and not is_within_hours(each, facts.now) for each in others):
             yield Cause.NO_DEVICE  # a paused replica keeps its port, and no container shows where
+        elif len(candidates) <= _count_waiting_port_users(facts, revision, slot, candidates):
+            yield Cause.NO_DEVICE
     if not candidates:
         yield Cause.NO_DEVICE
     short_sites = (site for site in map(facts.site_of, facts.lost) if len(site) <= 2)
@@ -380,6 +382,19 @@ def placement_group(revision: Deployment, workload: Workload) -> list[Workload]:
         return list(revision.workloads)
     sharing = (each for each in revision.workloads if set(each.volumes) & set(workload.volumes))
     return [workload, *sharing]
+
+
+def _count_waiting_port_users(
+    facts: Facts, revision: Deployment, slot: str, devices: set[str]
+) -> int:
+    """Count the dependants that may have reserved the port before a replica lost its device."""
+    started = {each.slot for each in facts.runs(revision.name)}
+    return sum(
+        any(each.name == workload_of(slot) for each in with_dependencies(revision, workload))
+        for name, workload in facts.slots(revision)
+        if workload.ports and workload.site_needs and slot in started and name not in started
+        if devices & facts.allowed_devices(name, workload) and workload.name != workload_of(slot)
+    )
 
 
 def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> set[str]:

@@ -228,7 +228,7 @@ class CombinedRun:
             self.simulation.run_for(CHECK_INTERVAL)
             gaps = convergence.find_gaps(facts)
             if is_corrected:
-                gaps = [e if e.causes & BEYOND_A_DEPLOY else e.without_causes() for e in gaps]
+                gaps = _without_corrected_causes(gaps)
             is_late = facts.now > deadline
             is_infeasible = gaps and all(each.causes for each in gaps)
             problems = diagnosis.current_problems() if is_infeasible or is_late else ()
@@ -250,6 +250,15 @@ class CombinedRun:
             self.simulation.log("gap", "", f"{gap}: {', '.join(names) or 'feasible'}")
         finished = facts.newest.keys() - {deployment_of(each.subject) for each in gaps}
         facts.converged |= {(name, facts.newest[name].version) for name in finished}
+
+
+def _without_corrected_causes(gaps: list[Gap]) -> list[Gap]:
+    """A rollout that no deploy can finish leaves the previous revision's obstacles in place."""
+    stuck = {each.subject for each in gaps if each.causes & BEYOND_A_DEPLOY}
+    return [
+        each if stuck & {each.subject, deployment_of(each.subject)} else each.without_causes()
+        for each in gaps
+    ]
 
 
 @contextmanager
