@@ -49,7 +49,9 @@ def find_double_runs(facts: Facts) -> Iterator[str]:
         overlap = invariants.find_overlap(first, second, facts.now)
         if overlap is None or not _are_copies(facts, first, second):
             continue
-        if _is_becoming_strict(facts, overlap):
+        if first.slot != second.slot and first.is_strict != second.is_strict:
+            facts.exemptions.add(Limit.NO_PAIR.name)
+        elif _is_becoming_strict(facts, overlap):
             facts.exemptions.add(Limit.BECOMING_STRICT.name)
         elif not _has_just_resumed(overlap):
             period = f"for {overlap.seconds:.1f} s from {overlap.at:.1f} s"

@@ -1,10 +1,12 @@
 """Warns of the edits during which a ``strict`` workload may run twice."""
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.placement.renames import strict_predecessors
+from edge.placement.slot_kinds import replica_id_separator
 from edge.site_features import are_transitions_supported
 from edge.text_utils import join_truncated
 
@@ -12,6 +14,7 @@ from edge.text_utils import join_truncated
 def overlap_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
     yield from _mode_warnings(inputs, changes)
     yield from _rename_warnings(inputs, changes)
+    yield from _combined_edit_warnings(inputs, changes)
 
 
 def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
@@ -23,6 +26,22 @@ def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Ite
             yield f"{name} is not exclusive until each device that may run it confirms this update"
         elif (old, new) == ("strict", "none"):
             yield f"{name} gives up its lease, so a failover during this update can run it twice"
+
+
+def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
+    """Warn of what looks like a rename with a change of the mode. Voters order only leases."""
+    before = {(e.name, replica_id_separator(e)): e for e in inputs.old_workloads.values()}
+    after = {(e.name, replica_id_separator(e)): e for e in inputs.new_workloads.values()}
+    running = {each.workload for each in changes if each.before}
+    removed = (each for key, each in before.items() if key not in after and each.name in running)
+    added = (each for key, each in after.items() if key not in before)
+    for old, new in product(removed, added):
+        is_alike = old.image.reference == new.image.reference and bool(old.run) == bool(new.run)
+        if is_alike and (old.failover == "strict") != (new.failover == "strict"):
+            yield (
+                f"{new.name} may start while the old {old.name} still runs, because only one of"
+                " them is strict. To prevent that, change failover in a deploy of its own"
+            )
 
 
 def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:

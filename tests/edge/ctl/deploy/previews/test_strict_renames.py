@@ -34,3 +34,8 @@ def test_warns_of_a_rename_only_at_a_site_with_an_older_device():
 def test_warns_of_a_change_of_the_mode(modes):
     assert len(warnings("old", modes)) == 1
     assert not warnings("old")
+
+
+@pytest.mark.parametrize("modes", [("available", "strict"), ("strict", "available")])
+def test_warns_of_a_rename_that_also_changes_the_mode(modes):
+    assert len(warnings(modes=modes)) == 1
