@@ -11,7 +11,7 @@ Rules:
 - A newer revision does not remove a replica taken over by failover, unless the hub has moved it
   since. The hub may not know of the takeover yet.
 - A replica may also be removed once its data has been handed to a neighbour, or a neighbour that
-  owned it in a later term has been drained.
+  owned it in a later term has been drained, or still has it after its failover ended.
 - A job that shares a volume with a service follows that service, so it may also be
   removed while the service is not on this device.
 - With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by

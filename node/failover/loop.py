@@ -6,7 +6,7 @@ ownership is on disk before a container starts or a lease grant is sent.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
@@ -475,7 +475,9 @@ class FailoverLoop:
             recorded=self.revisions.revisions,
             writers=self.revisions.without_rolled_back(data.writers),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
-            handed_over=data.handed_over.union(self.drained.superseded(self.mesh.view), replaced),
+            handed_over=data.handed_over.union(
+                self.drained.superseded(self.mesh.view), replaced, self._dormant_duplicates()
+            ),
         )
         return FailoverDecision(
             ownership=settled,
@@ -612,6 +614,17 @@ class FailoverLoop:
             for slot, term in self.failover.ownership.dormant.items()
             if (version := self.agent.assigned_revision(slot))
         }
+
+    def _dormant_duplicates(self) -> Iterator[Slot]:
+        """Yield the local replicas that a neighbour took over before their failover ended.
+
+        No conflict rule applies to them any more, so the hub may remove them.
+        """
+        view = self.mesh.view
+        for slot, own in self._dormant_claims().items():
+            claims = (read_claim(view, device, slot) for device in view.alive_devices)
+            if any(each and each.term > own.term for each in claims):
+                yield slot
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed

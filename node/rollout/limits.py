@@ -39,7 +39,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     writers: Mapping[str, int] = field(default_factory=dict)
     """Replica ID → the revision that last wrote the data which awaits the replica here."""
     handed_over: frozenset[str] = frozenset()
-    """The replicas whose data was handed to a neighbour, or that a drain has moved."""
+    """The replicas whose data was handed to a neighbour, or that a drain or takeover moved."""
 
     @property
     def failover_replica_ids(self) -> frozenset[str]:
