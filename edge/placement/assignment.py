@@ -165,13 +165,17 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def assign(
-    requests: Iterable[Request], nodes: Iterable[NodeView], current: Mapping[Slot, Held]
+    requests: Iterable[Request],
+    nodes: Iterable[NodeView],
+    current: Mapping[Slot, Held],
+    first: Collection[str] = (),
 ) -> Placement:
     """Schedule the replicas of ``requests`` on ``nodes``.
 
     ``current`` is the present placement. Deployments in it that are not in ``requests``
     keep their resources and are not part of the result. A replica that is no longer
-    requested (fewer replicas, a removed label) reserves nothing.
+    requested (fewer replicas, a removed label) reserves nothing, but the new replicas of the
+    deployments in ``first`` get its resources before any others do.
     """
     by_name = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
     loads = {name: Load() for name in by_name}
@@ -186,7 +190,7 @@ def assign(
         groups={(e.ask.deployment, e.ask.workload.name): e for e in groups},
     )
     _reserve_for_others(fleet, set(names))
-    _place(fleet, [group for group in groups if not group.is_follower])
+    _place(fleet, [group for group in groups if not group.is_follower], first)
     _place_followers(fleet, [group for group in groups if group.is_follower])
     return Placement(
         places=dict(sorted(fleet.places.items())),
@@ -263,9 +267,9 @@ def _reserve_for_others(fleet: _Fleet, requested: set[str]) -> None:
             fleet.loads[held.node].add(slot, held.workload)
 
 
-def _place(fleet: _Fleet, groups: list[_Group]) -> None:
+def _place(fleet: _Fleet, groups: list[_Group], first: Collection[str] = ()) -> None:
     _keep_in_place(fleet, groups)
-    for group in sorted(groups, key=lambda group: group.order):
+    for group in sorted(groups, key=lambda each: (each.ask.deployment not in first, each.order)):
         _fill(fleet, group)
 
 

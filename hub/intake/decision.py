@@ -358,8 +358,19 @@ def _place(
 
     views = [data_moves.without_old_handovers(each, term_of) for each in views]
     views = [replace(e, reporting=True) if e.name in snapshot.exported else e for e in views]
-    placed = placement.assign(targets.deployments.values(), views, current)
+    first = _renaming(state, targets)
+    placed = placement.assign(targets.deployments.values(), views, current, first)
     return placed, {each.name: each for each in views}
+
+
+def _renaming(state: HubState, targets: DeploymentsToSchedule) -> set[str]:
+    """Return the deployments that remove a workload, whose successor may need its resources."""
+    return {
+        old.name
+        for old in (*state.placed.values(), *targets.previous.values())
+        if (new := targets.deployments.get(old.name)) and new.version != old.version
+        if old.workloads_by_name.keys() - new.workloads_by_name.keys()
+    }
 
 
 def _stored_data(

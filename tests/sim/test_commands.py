@@ -488,3 +488,15 @@ def test_rollback_ends_although_a_member_fails_on_both_revisions(
     assert run(world, "rollout watch shop --timeout 10s") == ExitCode.ROLLOUT_FAILED
     assert deploy(world, stack("3"), **settings) == ExitCode.OK
     assert not runner.check_safety(world)
+
+
+@pytest.mark.parametrize("settings", [{}, {"rollout": ROLLOUT}])
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
+def test_rename_keeps_the_port_that_another_deployment_waits_for(world, settings) -> None:
+    server = SERVICE | {"ports": ["8080:80"]}
+    assert deploy(world, {"db": server}) == ExitCode.OK
+    Path("menu.toml").write_text(toml.format_manifest({"name": "menu", "workload": {"db": server}}))
+    run(world, "deploy menu.toml --yes --allow-unplaced --timeout 5s")
+    assert "menu" in world.hub.state.ledger.deployments
+    assert deploy(world, {"api": server}, **settings) == ExitCode.OK
+    assert [each.slot for each in world.container_runs if each.is_running] == ["shop/api.1"]
