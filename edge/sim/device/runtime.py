@@ -72,6 +72,8 @@ class ContainerRun:
     """For a job: the run and attempt that this container performs."""
     exit_code: int | None = None
     """The container's exit code, or None if the daemon stopped it or the power was cut."""
+    was_moved_unfinished: bool = False
+    """Whether an operator moved the job before the hub could know this attempt's result."""
     was_stopped: bool = False
     """Whether the daemon asked the container to stop."""
     volume_identities: frozenset[str] = frozenset()

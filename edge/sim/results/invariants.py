@@ -165,7 +165,8 @@ def _counted_starts(
         same_data = (each for each in local if each.volume_identities == start.volume_identities)
         return [each for each in same_data if each.term >= left_in]
     if job.failover == "none":
-        return [e for e in earlier if e in local or e.term >= start.term or e.exit_code == 0]
+        done = [each for each in earlier if each.exit_code == 0 and not each.was_moved_unfinished]
+        return [each for each in earlier if each in local + done or each.term >= start.term]
     return local if job.failover == "available" else list(earlier)
 
 

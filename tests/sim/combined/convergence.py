@@ -47,6 +47,9 @@ class Gap:
     def without_causes(self) -> "Gap":
         return replace(self, causes=frozenset())
 
+    def with_halt(self) -> "Gap":
+        return replace(self, causes=self.causes | {Cause.ROLLOUT_HALTED}) if self.causes else self
+
     def __str__(self) -> str:
         return f"{self.subject} {self.text}"
 
@@ -80,8 +83,10 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
     common -= set(_left_at_earlier_revision(facts, newest, fallback))
-    down = (each for each in gaps if each.subject in common)
-    return [halted, *(replace(each, causes=each.causes | old[each.subject]) for each in down)]
+    down = (replace(e, causes=e.causes | old[e.subject]) for e in gaps if e.subject in common)
+    # The halt itself explains an infeasible replica that has never started.
+    started = {each.slot for each in facts.runs(newest.name)}
+    return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
 
 
 def _is_spare(gap: Gap) -> bool:

@@ -8,6 +8,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
+from itertools import product
 from math import ceil
 
 from msgspec.structs import replace
@@ -26,6 +27,8 @@ VALUE = "freezer"
 PLACEHOLDER = f"@{{{VALUE}}}"
 SAMPLE_INTERVAL = 0.2
 """Seconds between two looks at the devices; no fault is shorter."""
+TRANSIT_SECONDS = 1.0
+"""Time for a report to reach the hub, or for an assignment to take effect."""
 RECOVERY_SECONDS = 10.0
 """Time after a fault in which a device catches up with its site and the hub."""
 
@@ -62,6 +65,8 @@ class Facts:
         """The names of the limits that the oracle has applied."""
         self._disturbances: dict[str, list[list[float]]] = defaultdict(list)
         """The periods in which each device was down, out of reach or hit by another fault."""
+        self._evictions: list[tuple[str, float]] = []
+        """When each device was drained, relabelled or revoked."""
         self._has_left_data = False
         simulation.injector.data_monitor.must_keep_data = self._must_keep_data
         simulation.kernel.at(3.0, self._sample)
@@ -80,9 +85,13 @@ class Facts:
                 self.deleted_at[document.name] = self.now
             case Revocation():
                 self.revoked = {self.simulation.environment.names[e] for e in document.devices}
+                self._evictions += [(name, self.now) for name in self.revoked]
             case Control():
                 self.controls[document.name, document.target].append(document.action)
             case Node():
+                old_role = self.devices[document.name].labels.get("role")
+                if document.scheduling == "drained" or document.labels.get("role") != old_role:
+                    self._evictions.append((document.name, self.now))
                 self.devices[document.name] = document
                 self.changed_at.append(self.now)
                 self._has_left_data |= control_labels.drain_leaves_data(document.labels)
@@ -109,6 +118,17 @@ class Facts:
             periods[-1][1] = max(periods[-1][1], until)
         else:
             periods.append([self.now, until])
+
+    def mark_moved_jobs(self) -> None:
+        """Find the attempts that the next device repeats (guides/jobs.md#stop-and-drain)."""
+        for run, (device, at) in product(self.simulation.container_runs, self._evictions):
+            if run.attempt and run.ended_at and run.node == device:
+                times = (at, run.ended_at)
+                is_unheard = all(
+                    device in self.disturbed_between(e, e + TRANSIT_SECONDS) for e in times
+                )
+                is_running = run.began_at - TRANSIT_SECONDS < at < run.ended_at + TRANSIT_SECONDS
+                run.was_moved_unfinished |= is_running or is_unheard
 
     def site_of(self, device: str) -> set[str]:
         """Return a device and its neighbours."""

@@ -107,6 +107,7 @@ class CombinedRun:
             if not self._unexplained:
                 phase()
         facts = self.facts
+        facts.mark_moved_jobs()
         problems = (
             *(f"{Rule.SAFETY}: {each}" for each in runner.check_safety(self.simulation)),
             *succession.find_double_runs(facts),
