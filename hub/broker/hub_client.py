@@ -23,6 +23,7 @@ from hub.broker.access import AccessController
 from hub.broker.checks.runner import CheckRunner
 from hub.broker.mosquitto import Mosquitto
 from hub.broker.publisher import Publisher
+from hub.calls.mailboxes import OutgoingRemoteCallFrame
 from hub.intake.writer import StateWriter
 from hub.keys import enrolment, identity
 from hub.settings import Settings
@@ -56,6 +57,8 @@ Each such message costs every device 60 bytes and a tenth of a second, even if t
 affect that device.
 """
 RETRY_DELAY = 1.0  # seconds, after a beacon could not be stored
+REMOTE_CALL_BATCH = 12
+"""Frames in flight to the broker, which allows 20 messages. The rest is for deployments."""
 REMOTE_CALL_ATTEMPTS = 20  # to publish one frame
 REMOTE_CALL_RETRY_DELAY = 0.25  # seconds
 
@@ -171,16 +174,30 @@ class HubMqttClient:
 
     async def _forward_calls(self, broker: MqttClient) -> None:
         """Forward frames of remote calls (exec, logs) to devices; a lost frame ends its call."""
+        queue = self.writer.calls.to_devices
         while True:
-            outgoing = await self.writer.calls.to_devices.get()
-            topic = topics.call(self._fleet, NodeName(outgoing.node))
+            batch = [await queue.get()]
+            while len(batch) < REMOTE_CALL_BATCH and not queue.empty():
+                batch.append(queue.get_nowait())
             for _ in range(REMOTE_CALL_ATTEMPTS):  # devices ignore duplicates
-                delivery = await broker.publish(topic, outgoing.frame)
-                if delivery is not PublishResult.OFFLINE:
+                deliveries = await self._publish_frames(broker, batch)
+                if PublishResult.OFFLINE not in deliveries:
                     break
                 await asyncio.sleep(REMOTE_CALL_RETRY_DELAY)
-            if not delivery:
-                self.writer.calls.close_buffer(outgoing.frame[: frames.CALL_ID_BYTES])
+            for outgoing, delivery in zip(batch, deliveries, strict=True):
+                if not delivery:
+                    self.writer.calls.close_buffer(outgoing.frame[: frames.CALL_ID_BYTES])
+
+    async def _publish_frames(
+        self, broker: MqttClient, batch: list[OutgoingRemoteCallFrame]
+    ) -> list[PublishResult]:
+        """Publish frames in order and in one round trip, because a broker may be far away."""
+        tasks = []
+        async with asyncio.TaskGroup() as group:
+            for outgoing in batch:
+                topic = topics.call(self._fleet, NodeName(outgoing.node))
+                tasks.append(group.create_task(broker.publish(topic, outgoing.frame)))
+        return [each.result() for each in tasks]
 
     async def _wake_devices(self, broker: MqttClient) -> None:
         """Ask devices to start Podman's service early, while `edgectl deploy` is starting."""

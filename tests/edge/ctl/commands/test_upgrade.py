@@ -395,3 +395,14 @@ def test_a_system_that_cannot_roll_back_a_boot_gets_a_warning(
     file.write_text(f'[system.shop]\nrecipe = "debian-arm64"\n{settings}')
     assert operator.run("upgrade", file, "--dry-run", "--recipes", recipes) == 0
     assert {e for e in ("boot-counter", "boot-watchdog", "U-Boot") if e in operator.err} == expected
+
+
+def test_the_plan_warns_of_the_weaker_gate_of_an_earlier_release(operator, monkeypatch):
+    built = image(operator.folder, b"new")
+    monkeypatch.setattr(images, "build_release", lambda *_: built)
+    for name in ("n1", "n2"):
+        operator.report(name, system="shop")
+    file = operator.folder / "upgrade.toml"
+    file.write_text('[system.shop]\nrecipe = "debian-amd64"\n')
+    assert operator.run("upgrade", file, "--dry-run") == 0
+    assert "tunnel" in operator.out + operator.err
