@@ -132,7 +132,7 @@ def test_commands_report_the_secrets_of_a_new_device(shop):
     shop.site.until("it reports", lambda: row("stray").reporting)
     shop.ec(*apply, "--exit-code")
     assert not approved_scopes(stray)
-    assert "not approved: stray" in shop.ec("doctor", code=1).stdout
+    assert "not approved: stray" in shop.ec("doctor", "-o", "wide", code=1).stdout
     output = shop.ec(*apply, "--yes", "--exit-code", code=2).stderr
     assert "approved stray" in output
     assert "farm/pin to stray" in output

@@ -278,8 +278,8 @@ def test_scoped_operator_is_not_warned_about_other_secrets(shop):
     gina = shop.operator("gina", "--site", "lab")
     shop.stage.join("n7", shop.join)
     gina.edgectl("secret", "sync", "--yes")
-    assert "was not delivered to n7" not in gina.edgectl("doctor", code=1).stdout
-    assert "till/card was not delivered to n7" in shop.ec("doctor", code=1).stdout
+    assert "was not delivered to n7" not in gina.edgectl("doctor", "-o", "wide", code=1).stdout
+    assert "till/card was not delivered to n7" in shop.ec("doctor", "-o", "wide", code=1).stdout
 
 
 @pytest.mark.long
