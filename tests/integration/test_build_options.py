@@ -210,7 +210,7 @@ def check_git_token_is_hidden(program, folder, steps):
     )
     has_token = any(TOKEN.encode() in image.open_layer(e.digest).read() for e in image.index.layers)
     assert not has_token
-    assert read_file(image, "app/.git/HEAD") == (folder / ".git/HEAD").read_text()
+    assert read_file(image, "app/.git/HEAD") == (folder / ".git/HEAD").read_text().strip()
     assert image.index.image_id == again.index.image_id
     assert TOKEN in (folder / ".git/config").read_text()
 

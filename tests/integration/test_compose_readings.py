@@ -78,6 +78,10 @@ class Fleet:
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
+    yield from start_fleet(tmp_path_factory)
+
+
+def start_fleet(tmp_path_factory, features=()):
     folder = tmp_path_factory.mktemp("readings")
     (folder / "registry").mkdir()
     with (
@@ -91,7 +95,7 @@ def fleet(tmp_path_factory):
         proof = site.init()
         site.start()
         site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
-        devices.join("n1", site.edgectl("token", "create", "--site", "lab").stdout)
+        devices.join("n1", site.edgectl("token", "create", "--site", "lab").stdout, features)
         site.until("n1 is ready", lambda: site.rows("get", "nodes")[0]["state"] == "ready")
         yield Fleet(site, f"{registry.name}/web:1")
 

@@ -10,7 +10,6 @@ from tests.integration import test_compose_readings
 from tests.support import image_builders, podman_box
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-fleet = test_compose_readings.fleet
 JOBS = """\
 services:
   migrate: {image: IMAGE, restart: "no"}
@@ -18,6 +17,11 @@ services:
     image: IMAGE
     restart: on-failure
 """
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    yield from test_compose_readings.start_fleet(tmp_path_factory, features=("packs",))
 
 
 @pytest.fixture(scope="module")

@@ -221,10 +221,11 @@ class FakeDeviceRunner:
         self._loop = asyncio.new_event_loop()
         self._tasks: dict[str, Any] = {}
 
-    def join(self, name: str, join_text: str) -> FakeDevice:
+    def join(self, name: str, join_text: str, features: tuple[str, ...] = ()) -> FakeDevice:
         """Enrol a device and start it."""
         puppet = FakeDevice(name, join_text)
         puppet.has_plan = self.has_plans
+        puppet.features = features
         certificate = puppet.enrol()
         self.puppets[name] = puppet
         self._tasks[name] = asyncio.run_coroutine_threadsafe(puppet.run(certificate), self._loop)

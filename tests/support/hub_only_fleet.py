@@ -21,6 +21,6 @@ def running_fleet(folder):
         hub = ("--hub", site.url, "--fingerprint", site.init())
         site.start()
         edgectl(folder, "fleet", "init", "shop", *hub, "--site", "a", "--no-passphrase")
-        devices.join("n1", edgectl(folder, "token", "create", "--site", "a").stdout)
+        devices.join("n1", edgectl(folder, "token", "create", "--site", "a").stdout, ("packs",))
         site.until("n1 is ready", lambda: "ready" in edgectl(folder, "get", "nodes").stdout)
         yield edgectl
