@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import shutil
 import socket
 import ssl
 import subprocess
@@ -25,7 +26,7 @@ from tests.support.labs import Lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 DASHBOARD_PORT = 8444
-WORKLOAD = 'name = "{}"\n[workload.app]\nimage = "REGISTRY/web:1"\nsites = ["shop"]\n{}'
+WORKLOAD = 'name = "{}"\n[workload.app]\nimage = "REGISTRY/web:1"\n{}'
 SENSOR = 'telemetry = true\nfailover = "none"\n'
 CREATE_EXPIRED_TOKEN = """
 from edge import sealing
@@ -48,7 +49,7 @@ def release(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def mixed(release, tmp_path_factory) -> Iterator[Mixed]:
-    """An upgraded hub, the upgraded n1 at site `shop`, and n2 with 0.3.0 at site `lab`."""
+    """An upgraded hub and n1, and a blank n2 that joins when its daemon starts."""
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path_factory.mktemp("lab"))
         mixed = Mixed(lab=lab, old=release)
@@ -69,8 +70,13 @@ def set_up_with_release(mixed: Mixed) -> None:
     lab = mixed.lab
     options = ("--subnet", f"{lab.prefix}.0/24", "--nodes", "2", "--no-dashboard")
     mixed.before("lab", "up", "--name", lab.name, *options)
+    mixed.stop_process("n2")
+    state = mixed.fleet.lab.machine("n2").state
+    shutil.rmtree(state)
+    state.mkdir(mode=0o700)
+    token = mixed.before("token", "create", "--replaces", "n2", "--yes")
+    (lab.state / "join-lab.toml").write_text(token)
     enable_dashboard(mixed)
-    mixed.before("node", "label", "n1", "--site", "shop")
     mixed.before("deploy", write_manifest(lab, "till", SENSOR), "--yes")
     mixed.before("integrations", "enable", "prometheus", "--folder", str(lab.folder / "scrape"))
     # This hub would ignore a filter, so the command must fail and leave no link of this name.
@@ -170,15 +176,16 @@ def test_failed_function_run_fails_status(mixed: Mixed):
 def test_old_device_that_joins_a_site_stops_no_strict_replica(mixed: Mixed):
     lab = mixed.lab
     settings = 'every = "site"\nreplicas = 2\nfailover = "strict"'
-    lab.edgectl("site", "voters", "shop", "--set", "n1")
+    lab.edgectl("site", "voters", "lab", "--set", "n1")
     lab.edgectl("deploy", write_manifest(lab, "pair", settings), "--yes")
     containers = set(lab.containers("n1", "pair"))
     assert len(containers) == 2
 
     def state() -> str:
-        return next(each["state"] for each in lab.rows("get", "nodes") if each["name"] == "n2")
+        return next((e["state"] for e in lab.rows("get", "nodes") if e["name"] == "n2"), "")
 
-    lab.edgectl("node", "label", "n2", "--site", "shop")
+    mixed.downgrade("n2")
+    wait(lambda: state() in {"ready", "not ready"}, "n2 to enrol", every=2)
     time.sleep(30)  # longer than a lease
     assert [each["healthy"] for each in lab.rows("ps", "pair")] == [True, True]
     assert state() == "not ready"
