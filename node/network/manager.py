@@ -245,7 +245,7 @@ class NetworkManager:
         return lacks_dns or (self._overlay is not None and self._overlay.lacks_site_ports)
 
     def set_floating_address(self, address: str) -> None:
-        """Set the address in the records of site DNS; "" for the addresses of the devices."""
+        """Set the address for nftables and the records of site DNS; "" if there is none."""
         if address != self._floating_address:
             self._floating_address = address
             self._wake_if_started()
@@ -446,6 +446,7 @@ class NetworkManager:
             published=(*self._starting.values(), *started),
             healthy=healthy - self._draining,
             held=self._held,
+            floating_address=self._floating_address,
             allowed=allowed,
             internal=self._internal,
             function_ports=self._function_ports,

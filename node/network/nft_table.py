@@ -36,8 +36,8 @@ ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
 NFT_SET_NAMES = (
     *("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared", "shared_to"),
-    *("spread", "asks", "lan_asks", "elsewhere", "far", "welcome"),
     *("may_call", "itself", "itself6", "held", "held6"),
+    *("spread", "asks", "lan_asks", "floating", "floating_source", "elsewhere", "far", "welcome"),
     *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
     *("functions", "devices_may_start", "internal"),
     *("replicas_any", "may_call_any", "elsewhere_any", "welcome_any"),
@@ -106,6 +106,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Addresses of the devices at other sites that this device has a tunnel to."""
     allowed_inbound: Collection[tuple[str, Service]] = ()
     """Pairs of a remote gateway's address and a local service that it may call."""
+    floating_address: str = ""
     lan_dns_port: int = 0
     """Port of the DNS server for the LAN, or 0 for none."""
     dns_ports: Mapping[str, int] = field(default_factory=dict)
@@ -191,10 +192,13 @@ def local_targets(state: NetworkState) -> dict[str, TargetPorts]:
 
 
 def _device_entries(state: NetworkState) -> Iterator[SetEntry]:
-    """Yield the nftables entries for connectivity tests and LAN DNS."""
+    """Yield the nftables entries for connectivity tests, the floating address and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
         yield "trying", peers.device_address(state.number), f"{prefix}{TEST_CONNECTION_OCTET}"
+    if state.floating_address:
+        yield "floating", state.floating_address, ""
+        yield "floating_source", "udp", state.floating_address
     if state.lan_dns_port:
         for protocol in ("tcp", "udp"):
             yield "lan_asks", protocol, str(state.lan_dns_port)
