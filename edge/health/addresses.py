@@ -1,7 +1,7 @@
 """Which device holds each site's floating address, and why the others cannot."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
@@ -9,7 +9,7 @@ from edge.api.nodes import NodeRow
 from edge.documents import SiteNetwork
 from edge.health.problems import Kind, Problem, Severity, site_subject
 from edge.health.rows import FleetRows
-from edge.services.floating_address import AddressStatus, State, reported_status
+from edge.services.floating_address import AddressStatus, State, reported_status, reports_mac
 from edge.text_utils import join_truncated
 
 ADDRESS_SCHEMA = 12  # `SiteNetwork`
@@ -100,9 +100,14 @@ class SiteAddress(Struct, frozen=True):
         return f"{self.address} is on {holders}; {others}"
 
 
-def site_address(site: str, address: str, devices: Iterable[NodeRow]) -> SiteAddress:
-    """Return the state of an address, given the approved devices of its site."""
-    roles = tuple(_role(row, address) for row in devices) if address else ()
+def site_address(
+    site: str, address: str, devices: Iterable[NodeRow], fleet: Collection[NodeRow] = ()
+) -> SiteAddress:
+    """Return the state of an address, given the approved devices of its site.
+
+    The other machine in a conflict is looked up among the devices of the ``fleet``.
+    """
+    roles = tuple(_role(row, address, fleet) for row in devices) if address else ()
     holders = [each.name for each in roles if each.state == State.HOLDING]
     return SiteAddress(site, address, holders[0] if len(holders) == 1 else "", roles)
 
@@ -122,7 +127,7 @@ def holder_status(row: NodeRow) -> AddressStatus | None:
     return status if status and status.state == State.HOLDING else None
 
 
-def _role(row: NodeRow, address: str) -> DeviceRole:
+def _role(row: NodeRow, address: str, fleet: Collection[NodeRow]) -> DeviceRole:
     if state := unavailable_state(row):
         return DeviceRole(row.name, state, *OBSTACLES[state])
     status = reported_status(row.features)
@@ -131,6 +136,12 @@ def _role(row: NodeRow, address: str) -> DeviceRole:
     state = State.CONFLICT if status.state == State.HOLDING and status.detail else status.state
     if state in CANDIDATE_STATES:
         return DeviceRole(row.name, state)
+    if state == State.CONFLICT:
+        for other in fleet:
+            if other.site != row.site and reports_mac(other.features, status.detail):
+                reason = f"{other.name} ({status.detail}) holds it for site {other.site}"
+                advice = "the sites share a LAN: separate them, or give one another address"
+                return DeviceRole(row.name, status.state, reason, advice)
     reason, advice = OBSTACLES.get(state, OBSTACLES[State.FAILED])
     detail = status.detail if state in OBSTACLES else state
     return DeviceRole(row.name, status.state, reason.format(detail or "none"), advice)
@@ -149,7 +160,8 @@ def explain_obstacles(devices: Iterable[DeviceRole]) -> tuple[str, str]:
 def list_addresses(rows: FleetRows) -> Iterator[SiteAddress]:
     for site, network in sorted(rows.ledger.newest(SiteNetwork).items()):
         if network.address and site in rows.devices_by_site:
-            yield site_address(site, network.address, rows.devices_by_site[site])
+            devices = rows.devices_by_site[site]
+            yield site_address(site, network.address, devices, rows.devices.values())
 
 
 def format_holders(statuses: Iterable[SiteAddress]) -> str:
@@ -172,7 +184,7 @@ def find_problem(status: SiteAddress) -> Problem | None:
     severity: Severity
     if status.conflicts:
         kind, severity = Kind.ADDRESS_CONFLICT, "error"
-        summary = f"{status.address} is in use by another machine"
+        summary = f"{status.address} has an address conflict"
     elif len(status.names_in(State.HOLDING)) > 1:
         kind, severity = Kind.ADDRESS_CONFLICT, "warning"
         advice = "only one device should hold it; check that they are on the same LAN"

@@ -10,6 +10,7 @@ from ipaddress import IPv4Address
 from msgspec import Struct
 
 FEATURE_PREFIX = "address/"
+MACS_FEATURE_PREFIX = "address-macs/"
 DETAIL_LENGTH_MAX = 160
 
 
@@ -58,6 +59,17 @@ def reported_status(features: Iterable[str]) -> AddressStatus | None:
             state, _, detail = rest.partition("/")
             return AddressStatus(address, state, detail)
     return None
+
+
+def encode_macs(macs: Iterable[bytes]) -> str:
+    """Return the feature by which a holder is recognised in another site's conflict."""
+    return MACS_FEATURE_PREFIX + ",".join(each.hex(":") for each in macs)
+
+
+def reports_mac(features: Iterable[str], mac: str) -> bool:
+    """Return whether a device holds an address, and answers for it with this MAC address."""
+    listed = (each for each in features if each.startswith(MACS_FEATURE_PREFIX))
+    return any(mac in each.removeprefix(MACS_FEATURE_PREFIX).split(",") for each in listed)
 
 
 def address_problem(text: str) -> str:

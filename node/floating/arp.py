@@ -4,6 +4,7 @@ import socket
 import struct
 from array import array
 from contextlib import suppress
+from typing import NamedTuple
 
 ETH_P_ARP = 0x0806
 BROADCAST = b"\xff" * 6
@@ -12,7 +13,8 @@ PACKET = struct.Struct("!6sH6s4s6s4s")  # format, operation, sender's MAC and IP
 REQUEST = 1
 REPLY = 2
 SENDER_MAC = slice(8, 14)
-SENDER_IP_OFFSET = 14
+SENDER_IP = slice(14, 18)
+TARGET_IP = slice(24, 28)
 PACKETS_PER_READ = 256
 SO_ATTACH_FILTER = 26
 BPF_INSTRUCTION = struct.Struct("HBBI")
@@ -21,8 +23,15 @@ BPF_JUMP_IF_EQUAL = 0x15
 BPF_RETURN = 0x06
 
 
+class ArpActivity(NamedTuple):
+    """The MAC addresses that have used an IP address, and those that have probed for it."""
+
+    senders: frozenset[bytes] = frozenset()
+    probers: frozenset[bytes] = frozenset()
+
+
 class ArpSocket:
-    """A non-blocking socket that receives only the ARP packets sent from one IP address."""
+    """A non-blocking socket that receives only ARP from one IP address, and probes for it."""
 
     def __init__(self, interface: str, address: str) -> None:
         self._address = socket.inet_aton(address)
@@ -36,36 +45,44 @@ class ArpSocket:
 
     def probe(self) -> None:
         """Ask who has the address, without changing any machine's ARP cache."""
-        self._broadcast(REQUEST, bytes(4))
+        self._send(REQUEST, bytes(4))
 
-    def request(self, own_address: str) -> None:
+    def request(self, own_address: str, mac: bytes = BROADCAST) -> None:
         """Ask who has the address. Unlike a probe, this does not look like a claim to it."""
-        self._broadcast(REQUEST, socket.inet_aton(own_address))
+        self._send(REQUEST, socket.inet_aton(own_address), mac)
 
     def announce(self) -> None:
         """Send a gratuitous request and reply, because some clients accept only one of them."""
-        self._broadcast(REQUEST, self._address)
-        self._broadcast(REPLY, self._address)
+        self._send(REQUEST, self._address)
+        self._send(REPLY, self._address)
 
-    def read_senders(self) -> frozenset[bytes]:
-        """Return the MAC addresses in the packets that have arrived."""
+    def read_activity(self) -> ArpActivity:
+        """Read the packets that have arrived."""
         senders = set()
+        probers = set()
         with suppress(OSError):  # no more packets, or the interface is down
             for _ in range(PACKETS_PER_READ):
-                senders.add(self.socket.recv(PACKET.size)[SENDER_MAC])
-        return frozenset(senders)
+                packet = self.socket.recv(PACKET.size)
+                if packet[SENDER_IP] == self._address:
+                    senders.add(packet[SENDER_MAC])
+                else:
+                    probers.add(packet[SENDER_MAC])
+        return ArpActivity(frozenset(senders), frozenset(probers))
 
-    def _broadcast(self, operation: int, sender: bytes) -> None:
+    def _send(self, operation: int, sender: bytes, destination: bytes = BROADCAST) -> None:
         interface, *_, mac = self.socket.getsockname()
         target_mac = mac if operation == REPLY else bytes(6)
         packet = PACKET.pack(IPV4_OVER_ETHERNET, operation, mac, sender, target_mac, self._address)
         with suppress(OSError):  # a full queue is packet loss, and netlink reports a lost link
-            self.socket.sendto(packet, (interface, ETH_P_ARP, 0, 0, BROADCAST))
+            self.socket.sendto(packet, (interface, ETH_P_ARP, 0, 0, destination))
 
     def _attach_filter(self) -> None:
         """Have the kernel drop the LAN's other ARP packets, so that they wake no process."""
         program = (
-            BPF_INSTRUCTION.pack(BPF_LOAD_WORD, 0, 0, SENDER_IP_OFFSET),
+            BPF_INSTRUCTION.pack(BPF_LOAD_WORD, 0, 0, SENDER_IP.start),
+            BPF_INSTRUCTION.pack(BPF_JUMP_IF_EQUAL, 3, 0, int.from_bytes(self._address)),
+            BPF_INSTRUCTION.pack(BPF_JUMP_IF_EQUAL, 0, 3, 0),  # a probe has no sender address
+            BPF_INSTRUCTION.pack(BPF_LOAD_WORD, 0, 0, TARGET_IP.start),
             BPF_INSTRUCTION.pack(BPF_JUMP_IF_EQUAL, 0, 1, int.from_bytes(self._address)),
             BPF_INSTRUCTION.pack(BPF_RETURN, 0, 0, PACKET.size),
             BPF_INSTRUCTION.pack(BPF_RETURN, 0, 0, 0),

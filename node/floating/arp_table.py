@@ -44,6 +44,10 @@ class ArpTable(Struct):
             elif now - at < STRANGER_TIMEOUT:
                 self.strangers[mac] = at
 
+    def unknown_macs(self, macs: frozenset[bytes]) -> frozenset[bytes]:
+        """Return the MAC addresses that belong to no neighbour."""
+        return macs.difference(*self._macs.values())
+
     def conflicting_mac(self, now: float) -> str:
         """Return the MAC address to report, or ""."""
         is_confirmed = self.strangers and now - self._strangers_since >= CONFLICT_DELAY

@@ -18,7 +18,12 @@ from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK, network_partit
 from node.floating.arp_table import ArpTable
 from node.floating.claims import AddressClaim, Penalty, read_claims
 
-Action = Literal["assign", "release", "probe", "announce", "reset-clients"]
+Action = Literal[
+    "assign", "release", "probe", "request", "poll-holder", "announce", "reset-clients"
+]
+"""RFC 5227 forbids periodic probes, so a probe only precedes a claim. The periodic checks are
+ordinary ARP requests: ``request`` to the whole LAN, and ``poll-holder`` to `Election.holder_macs`.
+"""
 
 
 class ProbeSeries(Struct, frozen=True):
@@ -26,23 +31,31 @@ class ProbeSeries(Struct, frozen=True):
 
     count: int
     gap: float
+    first_action: Action = "probe"
 
 
 AFTER_LOST_HOLDER = ProbeSeries(3, 0.04)
-WITHOUT_KNOWN_HOLDER = ProbeSeries(5, 0.2)
-AGAINST_LIVE_HOLDER = ProbeSeries(16, 0.2)
+AFTER_RESIGNED_HOLDER = ProbeSeries(5, 0.2)
+FIRST_CLAIM = ProbeSeries(8, 0.5)
+"""It listens for the 4 s of RFC 5227, because a dozing Wi-Fi device answers late."""
+AGAINST_LIVE_HOLDER = ProbeSeries(16, 0.2, "poll-holder")
 """A hung daemon's mesh thread may still gossip its claim. Packet loss must not look the same."""
+HOLDER_MEMORY = 30.0
+"""Seconds without a holder after which the address no longer counts as the site's."""
+PROBE_BACKOFF = 2.0
+"""Seconds for which a first claim waits after another machine's probe."""
+DEFEND_INTERVAL = 10.0  # seconds; RFC 5227
 LIFETIME = 10
 """Seconds after which the kernel removes the address, unless the daemon renews it."""
 RENEW_INTERVAL = 3.0
 HOLDER_CHECK_INTERVAL = 2.0
-"""Seconds between the first standby's probes of a live holder; later standbys probe less often."""
-FAST_PROBE_INTERVAL = 0.25
-SLOW_PROBE_INTERVAL = 1.0
+"""Seconds between the first standby's polls of a live holder; later standbys poll less often."""
+FAST_REQUEST_INTERVAL = 0.25
+SLOW_REQUEST_INTERVAL = 1.0
 ANSWER_LIFETIME = 1.5
 """Seconds for which an answer, or the lack of one, is evidence."""
 ANNOUNCE_DELAYS = (0.3, 1.1, 3.0)
-"""Seconds from a change to its gratuitous ARP packets. A probe comes first, to find a rival."""
+"""Seconds from a change to its gratuitous ARP packets. A request comes first, to find a rival."""
 ANNOUNCE_INTERVAL = 30.0
 MINORITY_MEMORY = 10.0
 STALE_CLAIM_PERIOD = 3.0
@@ -62,6 +75,8 @@ class ElectionInput(Struct, frozen=True, kw_only=True):
     """Whether the kernel has the address."""
     senders: frozenset[bytes]
     """The MAC addresses that have used the address since the last step."""
+    probers: frozenset[bytes]
+    """The MAC addresses that have probed for it."""
     obstacle: AddressStatus | None
     """Why this device is not a candidate."""
     side: Side = Side.UNKNOWN
@@ -92,6 +107,11 @@ class Election(Struct, kw_only=True):
 
     A stalled link, or a switch port that is still blocked, loses all probes.
     """
+    _held_at: float = NEVER_TIMESTAMP
+    """When this device or a live neighbour last had the address."""
+    _backoff_until: float = NEVER_TIMESTAMP
+    """Until when another machine delays a first claim. The candidates then try by rank."""
+    _defended_at: float = NEVER_TIMESTAMP
     _takeovers: int = 0
     _unanswered: int = 0
     _probed_at: float = NEVER_TIMESTAMP
@@ -109,6 +129,11 @@ class Election(Struct, kw_only=True):
     @property
     def is_held_by_neighbour(self) -> bool:
         return any(each.holds for each in self.live_claims.values())
+
+    @property
+    def holder_macs(self) -> list[bytes]:
+        """Return the MAC address of the interface on which each live neighbour has the address."""
+        return [each.macs[0] for each in self.live_claims.values() if each.holds and each.macs]
 
     @property
     def _had_holder(self) -> bool:
@@ -147,6 +172,12 @@ class Election(Struct, kw_only=True):
         self.live_claims = {d: e for d, e in self._claims.items() if peers[d].is_reachable}
         senders = sorted(inputs.senders.difference(inputs.candidacy.macs))
         self._arp.update(senders, self._claims, peers, inputs.now)
+        if probers := self._arp.unknown_macs(inputs.probers.difference(inputs.candidacy.macs)):
+            # Two sites that probe at the same time must not try again in step.
+            is_second = any(min(probers) < mac for mac in inputs.candidacy.macs[:1])
+            self._backoff_until = inputs.now + PROBE_BACKOFF * (2 if is_second else 1)
+        if self.holds or self.is_held_by_neighbour:
+            self._held_at = inputs.now
         is_alone = not any(_is_on_lan(peers[each]) for each in self.live_claims)
         if not self.holds:
             self._rejoined_at = inf if is_alone and not self._had_holder else NEVER_TIMESTAMP
@@ -180,13 +211,19 @@ class Election(Struct, kw_only=True):
             self._unanswered = 0
         if self._arp.strangers:
             self._unanswered = 0
-            self._probe_every(SLOW_PROBE_INTERVAL * (1 + min(rank, 2)), now)
+            self._request_every(SLOW_REQUEST_INTERVAL * (1 + min(rank, 2)), now)
+            self._backoff_until = self.due_at
         elif not holders:
             # The first delay lets new candidates hear of each other.
             start = max(self._vacant_since, self._candidate_since + TAKEOVER_DELAY_PER_RANK)
-            start = max(start, answered_at + FAST_PROBE_INTERVAL) + rank * TAKEOVER_DELAY_PER_RANK
-            series = AFTER_LOST_HOLDER if self._had_holder else WITHOUT_KNOWN_HOLDER
-            self._try_to_take(series, start, now)
+            start = max(start, answered_at + FAST_REQUEST_INTERVAL) + rank * TAKEOVER_DELAY_PER_RANK
+            if self._had_holder:
+                self._try_to_take(AFTER_LOST_HOLDER, start, now)
+            elif now - self._held_at < HOLDER_MEMORY:
+                self._try_to_take(AFTER_RESIGNED_HOLDER, start, now)
+            else:
+                start = max(start, self._backoff_until + rank * TAKEOVER_DELAY_PER_RANK)
+                self._try_to_take(FIRST_CLAIM, start, now)
         elif not any(_is_alive_elsewhere(inputs.view.peers[each]) for each in holders):
             start = max(answered_at, self._candidate_since) + (rank + 1) * HOLDER_CHECK_INTERVAL
             tolerated = (_tolerated_until(inputs, each) for each in holders)
@@ -202,8 +239,8 @@ class Election(Struct, kw_only=True):
         if now < due:
             self._wake_at(due)
         elif self._unanswered < series.count:
+            self._ask("probe" if self._unanswered else series.first_action, now)
             self._unanswered += 1
-            self._probe(now)
             self._wake_at(now + series.gap)
         else:
             self._reset(holds=True)
@@ -244,17 +281,25 @@ class Election(Struct, kw_only=True):
             self._renewed_at = now
             self._actions.append("assign")
         self._wake_at(self._renewed_at + RENEW_INTERVAL)
-        if self._announced_for != (self.live_claims, answering):  # a rival may have drawn clients
-            self._announced_for = (self.live_claims, answering)
+        # Clients may have followed a rival, or an interface of this device that is now down.
+        if self._announced_for != (self.live_claims, answering, own.macs):
+            self._announced_for = (self.live_claims, answering, own.macs)
             self._announce_times = [now + delay for delay in ANNOUNCE_DELAYS]
         if not (is_outranked or has_missed_user):
+            self._defend(now)
             self._announce_if_due(now)
         if rivals or self._announce_times:
-            self._probe_every(FAST_PROBE_INTERVAL, now)
+            self._request_every(FAST_REQUEST_INTERVAL, now)
         elif own.was_minority or claiming or is_rechecking or self._arp.strangers:
-            self._probe_every(SLOW_PROBE_INTERVAL, now)
+            self._request_every(SLOW_REQUEST_INTERVAL, now)
         else:
-            self._probe_every(ANNOUNCE_INTERVAL, now)
+            self._request_every(ANNOUNCE_INTERVAL, now)
+
+    def _defend(self, now: float) -> None:
+        """Win back the clients that another machine's packet has just drawn away."""
+        if now in self._arp.strangers.values() and now >= self._defended_at + DEFEND_INTERVAL:
+            self._defended_at = self._announced_at = now
+            self._actions.append("announce")
 
     def _announce_if_due(self, now: float) -> None:
         due = min(self._announce_times, default=self._announced_at + ANNOUNCE_INTERVAL)
@@ -266,14 +311,14 @@ class Election(Struct, kw_only=True):
             self._announce_times = [each for each in self._announce_times if each > now]
         self._wake_at(due)
 
-    def _probe_every(self, interval: float, now: float) -> None:
+    def _request_every(self, interval: float, now: float) -> None:
         if now >= self._probed_at + interval:
-            self._probe(now)
+            self._ask("request", now)
         self._wake_at(self._probed_at + interval)
 
-    def _probe(self, now: float) -> None:
+    def _ask(self, action: Action, now: float) -> None:
         self._probed_at = now
-        self._actions.append("probe")
+        self._actions.append(action)
 
     def _release(self) -> None:
         if self.holds:

@@ -14,6 +14,7 @@ class Attachment(Struct, frozen=True, kw_only=True):
     """The interface that can have the address, or why there is none."""
 
     index: int = 0
+    own_address: str = ""
     macs: tuple[bytes, ...] = ()
     is_wireless: bool = False
     obstacle: AddressStatus | None = None
@@ -25,7 +26,7 @@ def choose_interface(address: str, state: NetworkState, wireless: Collection[int
     connected = {each.index: each for each in state.interfaces if each.has_carrier and each.mac}
     external = external_addresses(state)
     subnets = [
-        (each.interface, IPv4Network((each.address, each.prefix), strict=False))
+        (each, IPv4Network((each.address, each.prefix), strict=False))
         for each in state.addresses
         if each.interface in connected and each.address in external and ":" not in each.address
     ]
@@ -35,11 +36,16 @@ def choose_interface(address: str, state: NetworkState, wireless: Collection[int
         reserved |= {str(subnet.network_address), str(subnet.broadcast_address)}
     if address in reserved:
         return Attachment(obstacle=AddressStatus(address, State.RESERVED, listed))
-    matching = [index for index, subnet in subnets if wanted in subnet]
+    matching = [own for own, subnet in subnets if wanted in subnet]
     if not matching:
         return Attachment(obstacle=AddressStatus(address, State.NO_SUBNET, listed))
-    best = min(matching, key=lambda index: (index in wireless, index))
-    addressed = [index for index, _ in subnets]
+    best = min(matching, key=lambda own: (own.interface in wireless, own.interface))
+    addressed = [own.interface for own, _ in subnets]
     physical = [index for index, each in connected.items() if not each.kind]
-    macs = dict.fromkeys(connected[index].mac for index in (best, *addressed, *physical))
-    return Attachment(index=best, macs=tuple(macs)[:MACS_MAX], is_wireless=best in wireless)
+    macs = dict.fromkeys(connected[index].mac for index in (best.interface, *addressed, *physical))
+    return Attachment(
+        index=best.interface,
+        own_address=best.address,
+        macs=tuple(macs)[:MACS_MAX],
+        is_wireless=best.interface in wireless,
+    )

@@ -4,14 +4,12 @@ import asyncio
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 
 from netmesh import netlink
-from node.floating.arp import ArpSocket
+from node.floating.arp import BROADCAST, ArpActivity, ArpSocket
 from node.floating.interfaces import Attachment, choose_interface
 from node.network import link_monitor
 
-SYS_NET = Path("/sys/class/net")
 READ_PAUSE = 0.02
 """Seconds between wake-ups for ARP packets, so that a flood cannot keep the daemon busy."""
 
@@ -36,9 +34,7 @@ class Lan:
         state = netlink.read_network_state()
         if not state.interfaces and self._arp:  # netlink failed, which is no reason to release
             return self._attachment
-        names = dict(socket.if_nameindex())
-        wireless = {i for i, name in names.items() if (SYS_NET / name / "phy80211").exists()}
-        attachment = choose_interface(address, state, wireless)
+        attachment = choose_interface(address, state, link_monitor.wireless_interfaces())
         if attachment.index != self._attachment.index:
             self.detach()
         self._address = address
@@ -74,12 +70,16 @@ class Lan:
         if self._arp:
             self._arp.probe()
 
+    def request(self, mac: bytes = BROADCAST) -> None:
+        if self._arp:
+            self._arp.request(self._attachment.own_address, mac)
+
     def announce(self) -> None:
         if self._arp:
             self._arp.announce()
 
-    def read_senders(self) -> frozenset[bytes]:
-        return self._arp.read_senders() if self._arp else frozenset()
+    def read_activity(self) -> ArpActivity:
+        return self._arp.read_activity() if self._arp else ArpActivity()
 
     def _watch_arp(self) -> None:
         if self._arp:

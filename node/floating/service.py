@@ -73,7 +73,13 @@ class FloatingAddressService(OptionalService):
         failover.can_hand_over_address = lambda: self._election.can_hand_over
 
     def features(self) -> tuple[str, ...]:
-        return (floating_address.encode_status(self.status),) if self.status else ()
+        if self.status is None:
+            return ()
+        status = floating_address.encode_status(self.status)
+        claim = self._election.claim
+        if claim and claim.holds:
+            return status, floating_address.encode_macs(claim.macs)
+        return (status,)
 
     def wake(self) -> None:
         """Run one step of the election, and schedule the next."""
@@ -154,6 +160,7 @@ class FloatingAddressService(OptionalService):
         self._starting_since = min(self._starting_since, now) if state == State.STARTING else inf
         is_starting = 0 <= now - self._starting_since < STARTUP_TIMEOUT
         penalty = Penalty.LEAVING if state and not is_starting else self._penalty(now)
+        activity = self._lan.read_activity()
         return ElectionInput(
             now=now,
             view=self._failover.mesh.view,
@@ -161,7 +168,8 @@ class FloatingAddressService(OptionalService):
                 self._address, attachment.macs, penalty=penalty, is_wireless=attachment.is_wireless
             ),
             is_assigned=self._lan.is_assigned,
-            senders=self._lan.read_senders(),
+            senders=activity.senders,
+            probers=activity.probers,
             obstacle=attachment.obstacle or obstacle,
             side=self._failover.failover_loop.side,
         )
@@ -201,6 +209,11 @@ class FloatingAddressService(OptionalService):
                 self._lan.release()
             case "probe":
                 self._lan.probe()
+            case "request":
+                self._lan.request()
+            case "poll-holder":
+                for mac in self._election.holder_macs:
+                    self._lan.request(mac)
             case "announce":
                 self._lan.announce()
             case "reset-clients":

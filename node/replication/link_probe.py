@@ -40,7 +40,7 @@ class LinkProbe:
             return LinkState(has_carrier=self._has_carrier, reaches_gateway=False)
         if self._arp is None:  # without CAP_NET_RAW, the route has to do
             return LinkState(has_carrier=True, reaches_gateway=True)
-        if self._arp.read_senders():
+        if self._arp.read_activity().senders:
             self._unanswered = 0
             self._reaches_gateway = True
         is_in_doubt = self._unanswered and self._reaches_gateway is not False

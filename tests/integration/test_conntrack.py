@@ -15,6 +15,7 @@ from edge.install import oci_hook
 from edge.model import Port, Serve
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network.veth import ContainerEndpoint
+from node.floating.arp import ArpSocket
 from node.network import inherited, link_monitor, manager, nft_table, stale_connections
 from node.network.conntrack import ConnectionCleaner
 from node.network.firewall import Firewall
@@ -42,6 +43,7 @@ CALLER, SERVER = (
     for name, octet, ports in (("web", 2, ()), ("db", 3, PORTS))
 )
 DEVICE, DEVICE_6 = "192.0.2.1", "2001:db8::1"
+FLOATING = "192.0.2.250"
 SERVING = NetworkState(
     endpoints=(CALLER, SERVER),
     published=(CALLER, SERVER),
@@ -158,15 +160,44 @@ def test_withdrawn_policy_resets_the_caller(device, is_restarted):
 
 
 def test_reading_client_is_reset_by_the_previous_holder_of_a_floating_address(device):
-    floating = "192.0.2.250"
-    device.ip("device", f"address add {floating}/32 dev eth0")
+    device.ip("device", f"address add {FLOATING}/32 dev eth0")
     device.apply(SERVING)
-    caller, _ = device.connect("lan", (floating, 80))
-    device.ip("device", f"address delete {floating}/32 dev eth0")
+    caller, _ = device.connect("lan", (FLOATING, 80))
+    device.ip("device", f"address delete {FLOATING}/32 dev eth0")
     with device.entered():
-        device.cleaner.end_address_flows(floating, was_holder=True)
+        device.cleaner.end_address_flows(FLOATING, was_holder=True)
     with pytest.raises(ConnectionResetError):
         caller.recv(1)
+
+
+@pytest.mark.parametrize("bound", ["", FLOATING])
+def test_udp_server_on_the_host_replies_from_the_address_that_was_called(device, bound):
+    device.ip("device", f"address add {FLOATING}/32 dev eth0")
+    device.apply(replace(SERVING, floating_address=FLOATING))
+    server = device.socket("device", socket.SOCK_DGRAM)
+    server.bind((bound, 123))
+    client = device.socket("lan", socket.SOCK_DGRAM)
+    for address in (FLOATING, bound or DEVICE, FLOATING):
+        client.sendto(b"x" * 3000, (address, 123))
+        server.sendto(*server.recvfrom(4000))
+        assert client.recvfrom(4000) == (b"x" * 3000, (address, 123))
+
+
+def test_arp_socket_distinguishes_probes_from_uses_of_the_floating_address(device):
+    with device.entered():
+        own = ArpSocket("eth0", FLOATING)
+    with namespaces.entered(f"/run/netns/{device.name('lan')}"):
+        rival = ArpSocket("eth0", FLOATING)
+        unrelated = ArpSocket("eth0", "192.0.2.77")
+    with own.socket, rival.socket, unrelated.socket:
+        macs = {rival.socket.getsockname()[-1]}
+        unrelated.probe()
+        rival.request("192.0.2.9")
+        assert not select.select([own.socket], [], [], 0.1)[0]
+        for send, expected in ((rival.probe, (set(), macs)), (rival.announce, (macs, set()))):
+            send()
+            select.select([own.socket], [], [], 20)
+            assert own.read_activity() == expected
 
 
 def test_connection_survives_a_new_table_and_an_unhealthy_replica(device):

@@ -50,12 +50,12 @@ class Site:
             name=name, kernel=simulation.kernel, network=simulation.network, segment=segment
         )
 
-    def set_address(self, address, failure_timeout=0.0):
+    def set_address(self, address, failure_timeout=0.0, site="a"):
         self.version += 1
         hub = self.simulation.hub
         document = SiteNetwork(
             fleet=fleet.FLEET_NAME,
-            site="a",
+            site=site,
             version=self.version,
             issued_at=hub.now,
             address=address,

@@ -6,12 +6,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from edge import health
+from edge.health.problems import Kind
 from edge.sim import network
+from edge.sim.device.lan import SimInterface, SimLan
 from edge.sim.device.runtime import SimRuntime
 from edge.sim.network import LinkQuality
 from edge.sim.scenario.generators import fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from hub.api import health_rows, rollout_rows
+from node.floating.interfaces import Attachment
 from node.reboot.coordinator import Coordinator
 from tests.sim.addresses import ADDRESS, OLD_ADDRESS, Site, replay
 
@@ -148,7 +153,7 @@ def test_address_of_another_machine_is_taken_only_after_it_has_left():
     assert site.watch(18) == [set()]
     reported = {(each.state, each.detail) for each in site.reported().values()}
     assert reported == {("conflict", tablet.mac.hex(":"))}
-    assert len(site.watch(8)[-1]) == 1
+    assert [len(each) for each in site.watch(12)] == [0, 1]
 
 
 def test_device_that_probed_on_a_stalled_link_returns_the_address_of_another_machine():
@@ -208,10 +213,90 @@ def test_holder_keeps_the_address_and_reports_a_later_stranger():
     assert not site.reported()[holder.name].detail
 
 
+def test_holder_defends_the_address_at_once_but_starts_no_arp_storm():
+    site, holder = serving_site(1)
+    site.watch(2)
+    tablet = site.add_machine("tablet")
+    for expected in (holder.name, "tablet"):
+        tablet.announce(ADDRESS)
+        site.watch(0.5)
+        assert site.client.arp_cache[ADDRESS] == expected
+
+
+def test_healthy_site_sends_no_probes(monkeypatch):
+    site, holder = serving_site(2)
+    probes = []
+    probe = SimInterface.probe
+    monkeypatch.setattr(SimInterface, "probe", lambda *args: probes.append(probe(*args)))
+    assert site.watch(35) == [{holder.name}]
+    assert not probes
+
+
+def test_first_claim_waits_for_a_dozing_machine():
+    site = new_site(1)
+    tablet = site.add_machine("tablet")
+    site.set_address(ADDRESS)
+    site.simulation.kernel.after(3.9, lambda: tablet.expiry.update({ADDRESS: inf}))
+    assert site.watch(10) == [set()]
+
+
+def test_first_claim_yields_to_a_machine_that_is_probing_too():
+    site = new_site(1)
+    tablet = site.add_machine("tablet")
+    site.set_address(ADDRESS)
+    site.watch(1)
+    for _ in range(3):
+        tablet.probe(ADDRESS)
+        assert site.watch(2) == [set()]
+    tablet.expiry[ADDRESS] = inf
+    assert site.watch(8) == [set()]
+
+
+def test_holder_that_withdraws_its_claim_is_replaced_within_about_a_second(monkeypatch):
+    site, holder = serving_site(2)
+    service = holder.daemon.services.floating_address.loaded
+    monkeypatch.setattr(service.crashes, "is_suspended", lambda _now: True)
+    holder.daemon.thread.after(0, service.wake)
+    assert site.watch(1.5)[-1] == site.nodes.keys() - {holder.name}
+
+
+def test_clients_leave_a_second_interface_that_has_gone_down(monkeypatch):
+    site, holder = serving_site(1)
+    both = Attachment(index=1, macs=(holder.interface.mac, b"second"))
+    with monkeypatch.context() as patch:
+        patch.setattr(SimLan, "attach", lambda *_: both)
+        site.watch(8)
+    site.client.arp_cache[ADDRESS] = "second"
+    holder.daemon.thread.after(0, holder.daemon.services.floating_address.loaded.wake)
+    site.watch(1)
+    assert site.client.arp_cache[ADDRESS] == holder.name
+
+
+@pytest.mark.parametrize("is_joined_later", [True, False])
+def test_conflict_between_two_sites_names_the_other_site(is_joined_later):
+    scenario = Scenario(seed=1, sites={"a": 1, "depot": 1}, deployments={}, duration=inf)
+    site = Site(Simulation(scenario).run(3))
+    site.set_address(ADDRESS)
+    site.set_address(ADDRESS, site="depot")
+    if is_joined_later:
+        site.watch(10)
+    lans = site.simulation.environment.lans
+    lans["a"] |= lans["depot"]
+    lans["depot"] |= lans["a"]
+    assert len(site.watch(40)[-1]) == (2 if is_joined_later else 1)
+    hub = site.simulation.hub
+    snapshot = rollout_rows.take_rollout_snapshot(hub.state, hub.now)
+    problems = health.find_problems(health_rows.collect_rows(hub.state, hub.now, snapshot))
+    conflicts = [each for each in problems if each.kind == Kind.ADDRESS_CONFLICT]
+    assert conflicts
+    for conflict in conflicts:
+        assert all(name in conflict.summary for name in ("n1", "n2", "depot"))
+
+
 def test_changed_or_removed_address_is_released():
     site, _ = serving_site()
     site.set_address(OLD_ADDRESS)
-    assert not site.watch(4)[-1]
+    assert not site.watch(7)[-1]
     assert len(site.holders(OLD_ADDRESS)) == 1
     site.set_address("")
     site.watch(3)

@@ -165,12 +165,13 @@ def confirm_changes(
 
 def summarise_sites(fleet: Fleet, changes: Iterable[AddressChange]) -> str:
     """Return the states of a few of the changed sites, those with a warning first."""
-    devices = group_by_site(fleet.snapshot.nodes())
+    nodes = fleet.snapshot.nodes()
+    devices = group_by_site(nodes)
     lines = []
     warnings = []
     for network in (each.network for each in changes):
         site = network.site
-        status = addresses.site_address(site, network.address, devices.get(site, ()))
+        status = addresses.site_address(site, network.address, devices.get(site, ()), nodes)
         if problem := addresses.find_problem(status):
             warnings.append(f"warning: {problem.summary}; {problem.advice}")
         else:

@@ -98,7 +98,7 @@ def _print_address(opts: GlobalOptions, fleet: Fleet, site_name: str) -> None:
     devices = _site_devices(fleet.snapshot.nodes(), site_name)
     if not (devices or network.version):
         raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
-    status = addresses.site_address(site_name, network.address, devices)
+    status = addresses.site_address(site_name, network.address, devices, fleet.snapshot.nodes())
     text = f"site {site_name}: {status.summary}"
     ports = f"\n  {_format_site_ports(fleet, site_name)}" if status.address else ""
     opts.print_result(status, text + ports)

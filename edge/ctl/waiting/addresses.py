@@ -11,7 +11,7 @@ from edge.health.rows import group_by_site
 from edge.services.floating_address import State, reported_status
 from edge.text_utils import join_truncated
 
-TIMEOUT = 30.0  # seconds; connected devices need about two
+TIMEOUT = 30.0  # seconds; connected devices need about six
 
 
 class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
@@ -23,7 +23,8 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
     def progress(self, rows: tuple[NodeRow, ...], _elapsed: float, /) -> Progress:
         devices = group_by_site(rows)
         self.by_site = {
-            each.site: site_progress(each, devices.get(each.site, ())) for each in self.networks
+            each.site: site_progress(each, devices.get(each.site, ()), rows)
+            for each in self.networks
         }
         sites_by_obstacle: dict[str, list[str]] = {}
         for site, progress in self.by_site.items():
@@ -47,14 +48,16 @@ class AddressChanges(Operation[tuple[NodeRow, ...]], kw_only=True):
         return TIMEOUT
 
 
-def site_progress(network: SiteNetwork, devices: Sequence[NodeRow]) -> Progress:
+def site_progress(
+    network: SiteNetwork, devices: Sequence[NodeRow], fleet: Sequence[NodeRow] = ()
+) -> Progress:
     """Return how far a site's devices have applied a version of its settings."""
     online = [row for row in devices if not addresses.unavailable_state(row)]
     versions = {row.name: row.held.get(network.stream, 0) for row in online}
     if any(version > network.version for version in versions.values()):
         summary = f"site {network.site}: its devices have a newer address setting"
         return Progress("superseded", summary, exit_code=ExitCode.OVERTAKEN)
-    status = addresses.site_address(network.site, network.address, devices)
+    status = addresses.site_address(network.site, network.address, devices, fleet)
     behind = {name for name, version in versions.items() if version < network.version}
     problem = addresses.find_problem(status)
     if problem and _is_refused(status, behind):

@@ -7,6 +7,7 @@ from functools import partial
 
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.network import GATEWAY, SimNetwork
+from node.floating.arp import BROADCAST, ArpActivity
 from node.floating.interfaces import Attachment
 
 
@@ -24,6 +25,7 @@ class SimInterface:
     arp_cache: dict[str, str] = field(default_factory=dict)
     """Address → the machine that last announced it."""
     on_packet: Callable[[str, bytes], None] = lambda _address, _mac: None
+    on_probe: Callable[[str, bytes], None] = lambda _address, _mac: None
     is_powered: Callable[[], bool] = lambda: True
 
     def __post_init__(self) -> None:
@@ -55,11 +57,20 @@ class SimInterface:
         for other in self.segment.values():
             self._send(other, partial(other.answer_probe, address, self))
 
+    def request(self, address: str, mac: bytes) -> None:
+        for other in self.segment.values():
+            if mac in {BROADCAST, other.mac}:
+                self._send(other, partial(other.answer_request, address, self))
+
     def announce(self, address: str) -> None:
         for other in self.segment.values():
             self._send(other, partial(other.receive_announcement, address, self))
 
     def answer_probe(self, address: str, sender: "SimInterface") -> None:
+        self.on_probe(address, sender.mac)
+        self.answer_request(address, sender)
+
+    def answer_request(self, address: str, sender: "SimInterface") -> None:
         if self.has_address(address):
             self._send(sender, lambda: sender.on_packet(address, self.mac))
 
@@ -81,6 +92,7 @@ class SimLan:
     on_change: Callable[[], None]
     _address: str = ""
     _senders: dict[str, set[bytes]] = field(default_factory=lambda: defaultdict(set))
+    _probers: dict[str, set[bytes]] = field(default_factory=lambda: defaultdict(set))
 
     @property
     def is_assigned(self) -> bool:
@@ -88,12 +100,14 @@ class SimLan:
 
     def attach(self, address: str) -> Attachment:
         self._address = address
-        self.interface.on_packet = self._receive
+        self.interface.on_packet = partial(self._receive, self._senders)
+        self.interface.on_probe = partial(self._receive, self._probers)
         return Attachment(index=1, macs=(self.interface.mac,))
 
     def detach(self) -> None:
         self.release()
         self._senders.clear()
+        self._probers.clear()
 
     def assign(self, lifetime: int) -> None:
         self.interface.expiry[self._address] = self.interface.kernel.now + lifetime
@@ -107,9 +121,13 @@ class SimLan:
     def announce(self) -> None:
         self.interface.announce(self._address)
 
-    def read_senders(self) -> frozenset[bytes]:
-        return frozenset(self._senders.pop(self._address, ()))
+    def request(self, mac: bytes = BROADCAST) -> None:
+        self.interface.request(self._address, mac)
 
-    def _receive(self, address: str, mac: bytes) -> None:
-        self._senders[address].add(mac)
+    def read_activity(self) -> ArpActivity:
+        senders = frozenset(self._senders.pop(self._address, ()))
+        return ArpActivity(senders, frozenset(self._probers.pop(self._address, ())))
+
+    def _receive(self, macs: dict[str, set[bytes]], address: str, mac: bytes) -> None:
+        macs[address].add(mac)
         self.on_change()
