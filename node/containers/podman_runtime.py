@@ -32,6 +32,7 @@ from node.containers import (
     processes,
     secret_mounts,
     user_ids,
+    var_run,
 )
 from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
@@ -39,6 +40,7 @@ from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import HostSettings
 from node.containers.creations import CreationTracker
 from node.containers.exit_status import ExitTracker, ProcessInfo
+from node.containers.image_paths import ImagePaths
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
 from node.containers.log_rotation import LogRotator
@@ -123,7 +125,8 @@ class PodmanRuntime:
         self._creations = CreationTracker()
         self._recreating: frozenset[str] = frozenset()
         """The names of removed containers that are about to be created again, with their logs."""
-        self._secrets = SecretSetup(self._api, host)
+        self._image_paths = ImagePaths(self._api, host.node)
+        self._secrets = SecretSetup(self._api, host, self._image_paths)
         self._decrypt = decrypt
         self.on_stop: Callable[[str], None] = lambda _container: None
         """Called before a container gets its stop signal."""
@@ -254,6 +257,9 @@ class PodmanRuntime:
         except RuntimeFailure as error:
             if await run_in_thread(self._can_never_start, container, str(error)):
                 await self.remove(container)
+            if "/run/podman-init" in str(error):
+                advice = "if /run or /var/run is a mount, mount only a folder inside it"
+                raise RuntimeFailure(f"{error}; {advice}") from error
             if "CDI devices" in str(error):  # Podman does not report the cause
                 advice = "check the device's CDI specs with `edgectl describe node`"
                 raise RuntimeFailure(f"{error}; {advice}") from error
@@ -525,6 +531,10 @@ class PodmanRuntime:
                 spec = self._secrets.add_secrets_to_spec(spec, replica)
             if replica.workload.mounts:
                 self._write_mounts(spec, replica, declared)
+            if var_run.has_movable_mount(replica.workload, declared):
+                targets = self._image_paths.resolve(spec["image"], [var_run.VAR_RUN])
+                if targets.get(var_run.VAR_RUN) == var_run.RUN:
+                    spec = var_run.move_mount(spec)
         except RuntimeFailure:
             for each in container_spec.image_ids(replica, self._host.architecture):
                 self._images.forget_cached_image(each)  # it may be gone, so check again next time

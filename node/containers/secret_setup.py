@@ -1,8 +1,7 @@
 """Adapts a container's spec to its image, so that its secrets work there.
 
 Two things depend on the image: whether a secret's folder would hide files, and whether
-there is a shell to set secret variables. Podman shows files of containers only, so a
-temporary container is created, inspected and removed, once for each image and path.
+there is a shell to set secret variables.
 
 Calls block; run them in a thread.
 """
@@ -12,23 +11,21 @@ from pathlib import Path
 from threading import Lock
 from typing import Any
 
-from edge.errors import ConfigError, RuntimeFailure
+from edge.errors import ConfigError
 from node.containers import container_spec, device_shell, secret_mounts, vault
 from node.containers.container_spec import EXECUTABLE_MOUNT_OPTIONS, HostSettings
-from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
+from node.containers.image_paths import ImagePaths
+from node.containers.podman_api import PodmanApi
 from node.containers.replica import Replica
-
-MAX_CACHED_IMAGE_PATHS = 1024  # paths; a device has a few dozen
 
 
 class SecretSetup:
     """Adds the mounts and entrypoint to a container spec that its secrets need."""
 
-    def __init__(self, api: PodmanApi, host: HostSettings) -> None:
+    def __init__(self, api: PodmanApi, host: HostSettings, image_paths: ImagePaths) -> None:
         self._api = api
         self._host = host
-        self._exists: dict[tuple[str, str], bool] = {}
-        """Image ID and path → whether the image has that path."""
+        self._image_paths = image_paths
         self._lock = Lock()
 
     def add_secrets_to_spec(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
@@ -40,7 +37,7 @@ class SecretSetup:
         paths = secret_mounts.folders_that_may_hide_files(workload)
         if has_variables:
             paths += (secret_mounts.SHELL,)
-        existing = self._existing(spec["image"], paths)
+        existing = self._image_paths.resolve(spec["image"], paths)
         spec = self._with_file_mounts(spec, replica, existing)
         if not has_variables:
             return spec
@@ -104,32 +101,3 @@ class SecretSetup:
         )
         labels = spec["labels"] | {secret_mounts.HOST_SHELL_MOUNTED_LABEL: "device"}
         return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}
-
-    def _existing(self, image: str, paths: Collection[str]) -> frozenset[str]:
-        """Return those of ``paths`` that exist in an image."""
-        with self._lock:
-            if any((image, path) not in self._exists for path in paths):
-                if len(self._exists) > MAX_CACHED_IMAGE_PATHS:
-                    self._exists.clear()
-                self._exists |= self._inspect(image, paths)
-            return frozenset(path for path in paths if self._exists[image, path])
-
-    def _inspect(self, image: str, paths: Collection[str]) -> dict[tuple[str, str], bool]:
-        name = f"{container_spec.TUTTI_PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
-        url = f"/containers/{name}"
-        self._api.delete(url, force="true")  # a crash may have left one
-        body = container_spec.build_helper_spec(name, image)
-        self._api.send_request(PodmanRequest("POST", "/containers/create", body=body))
-        exists = {}
-        try:
-            for path in paths:
-                request = PodmanRequest("HEAD", f"{url}/archive", {"path": path})
-                reply = self._api.send_request(request, missing_is_fine=True)
-                exists[image, path] = reply.status != HTTP_NOT_FOUND
-        finally:
-            has_survived = self._api.delete(url, force="true")
-        if not has_survived:  # then a 404 above did not refer to the path
-            raise RuntimeFailure(
-                f"cannot inspect the image: temporary container {name} was removed"
-            )
-        return exists

@@ -273,3 +273,20 @@ async def test_disk_mounted_later_appears_only_in_writable_host_folders(device, 
     finally:
         run("umount", "--recursive", str(tmp_path))
     assert {e for e in seen.split() if e.endswith("photo")} == {"/above/usb/photo", "/at/photo"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mounts",
+    [
+        {"tmpfs": (Tmpfs(target="/var/run"),), "user": "1000"},
+        {"tmpfs": (Tmpfs(target="/run"), Tmpfs(target="/var/run"))},
+        {"volumes": (Volume(source="sockets", target="/var/run"),)},
+    ],
+    ids=["tmpfs", "both", "volume"],
+)
+async def test_mount_at_var_run_hides_neither_init_nor_secrets(device, web, mounts):
+    settings = {"secrets": {"token": "/run/secrets/token"}, "security": Security(read_only=True)}
+    container = await device.running(replica(web, command=SLEEP, **settings, **mounts))
+    script = "touch /var/run/web.pid && cat /run/secrets/token"
+    assert "hunter2" in device.box.podman("exec", container.id, "sh", "-c", script)

@@ -290,6 +290,7 @@ def _pack_root(root: Path, archive: Path) -> None:
         if link.is_symlink():
             link.unlink()
             link.symlink_to("busybox")
+    (root / "var/run").symlink_to("../run")
     (root / "www").mkdir()
     (root / "www/index.html").write_text("hello")
     (root / "etc/passwd").write_text(PASSWD)

@@ -1,0 +1,32 @@
+"""Moves a mount at /var/run to /run, for images in which one is a symlink to the other.
+
+Podman orders mounts by the depth of their paths, without following symlinks. A mount at /var/run
+would therefore hide the init program and the secrets, which are mounted in /run.
+"""
+
+from collections.abc import Collection
+from typing import Any
+
+from edge.image_volumes import normalize_volume_path
+from edge.model import Workload
+
+RUN = "/run"
+VAR_RUN = "/var/run"
+
+
+def has_movable_mount(workload: Workload, image_volumes: Collection[str]) -> bool:
+    """Return whether a tmpfs or a writable named volume is at /var/run, and no volume at /run."""
+    targets = [each.target for each in workload.tmpfs]
+    targets += (e.target for e in workload.volumes if not (e.read_only or e.source.startswith("/")))
+    taken = {each.target for each in workload.volumes} | workload.mounts.keys()
+    taken.update(map(normalize_volume_path, image_volumes))
+    return VAR_RUN in targets and RUN not in taken and not workload.disk
+
+
+def move_mount(spec: dict[str, Any]) -> dict[str, Any]:
+    """Return the spec with that mount at /run, in place of a tmpfs that it would have hidden."""
+    mounts = (each for each in spec["mounts"] if each["Destination"] != RUN)
+    return spec | {
+        "mounts": [e | {"Destination": RUN} if e["Destination"] == VAR_RUN else e for e in mounts],
+        "volumes": [e | {"Dest": RUN} if e["Dest"] == VAR_RUN else e for e in spec["volumes"]],
+    }
