@@ -39,6 +39,11 @@ def render_hosts(
     return "\n".join([*_without_names(device_hosts, taken), *lines]) + "\n"
 
 
+def has_name(hosts: str, name: str) -> bool:
+    """Return whether a rendered hosts file has an address for a name."""
+    return name.lower() in hosts.lower().split()
+
+
 def with_own_address(
     services: Iterable[ServiceRecord], container: ContainerEndpoint
 ) -> tuple[ServiceRecord, ...]:

@@ -1,12 +1,14 @@
 """Keeps the DNS servers and the containers' hosts and resolv.conf files up to date."""
 
 import asyncio
+import socket
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from edge.services import policy, site_dns
+from netmesh import addresses, netlink
 from node.containers.network import veth
 from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
 from node.containers.network.veth import ContainerEndpoint
@@ -165,7 +167,23 @@ class DnsService:
             own = (endpoint.address, endpoint.host_name)
             services = etc_files.with_own_address(services, endpoint)
             hosts = etc_files.render_hosts(device_hosts, own, gateway, services, extra)
+            if not endpoint.address:
+                hosts = self._add_own_name(hosts, endpoint)
             self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
+
+    def _add_own_name(self, hosts: str, endpoint: ContainerEndpoint) -> str:
+        """Let a container on the host network resolve its host name without a DNS query.
+
+        The name gets the device's address on the LAN, because programs announce it to others.
+        """
+        deployments = self._agent.ledger.deployments
+        workload = policy.find_workload(deployments, "/".join(endpoint.workload_key))
+        name = endpoint.host_name if workload and workload.hostname else socket.gethostname()
+        if etc_files.has_name(hosts, name):
+            return hosts
+        external = addresses.external_addresses(netlink.read_network_state())
+        address = next((each for each in external if ":" not in each), nft_table.LOOPBACK)
+        return f"{hosts}{address}\t{name}\n"
 
 
 def _read_or_empty(path: Path) -> str:
