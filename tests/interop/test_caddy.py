@@ -1,6 +1,7 @@
 """Caddy as an ingress, deployed from the unmodified docs/examples/entrance.toml."""
 
 import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,6 +16,7 @@ name = "shop"
 
 [workload.web]
 image = "REGISTRY/web:1"
+every = "*"
 serves = [80]
 accepts = ["entrance/caddy"]
 """
@@ -44,19 +46,34 @@ def caddy(lab: Lab, tmp_path: Path) -> None:
     lab.lab("image", str(root), "docker.io/library/caddy:2")
 
 
-def test_routes_a_host_name_to_its_workload(lab: Lab, caddy: None) -> None:
-    """HTTPS works on every device, even without the hub, and HTTP redirects to it."""
+def fetch(lab: Lab, node: str, ca: Path) -> str:
+    at = f"--resolve shop.example:443:{lab.address(node)} https://shop.example/"
+    return lab.run(node, f"curl --silent --cacert {ca} --max-time 5 {at} || true")
+
+
+def test_clients_trust_every_device_through_a_failure(lab: Lab, caddy: None, tmp_path: Path):
+    """HTTPS works without the hub and after a power cut, and HTTP redirects to it."""
     lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
+    guide = (ROOT / "docs/guides/ingress.md").read_text().replace("\\\n", "")
+    for line in re.findall(r"^(?:openssl|edgectl secret) .*", guide, re.MULTILINE):
+        program, *words = shlex.split(line.replace("~", str(tmp_path)))
+        if program == "edgectl":
+            lab.edgectl(*words)
+        else:
+            subprocess.run([program, *words], check=True)
     lab.edgectl("deploy", str(INGRESS_MANIFEST), "--yes")
-    lab.cut_hub_and_broker()
-    try:
-        for node in ("n1", "n2"):
-            at = f"--resolve shop.example:443:{lab.address(node)} https://shop.example/"
-            ask = f"curl --silent --insecure --max-time 5 {at} || true"
-            wait(lambda ask=ask: lab.run("n1", ask).startswith("web 1 on"), "a response")
-    finally:
-        lab.lab("heal")
+    ca = tmp_path / "ca.crt"
     plain = f"--header 'Host: shop.example' http://{lab.address('n2')}/"
     code = "--write-out '%{http_code} %{redirect_url}' --output /dev/null"
-    response = lab.run("n1", f"curl --silent {code} {plain}")
-    assert response == "308 https://shop.example/"
+    assert lab.run("n1", f"curl --silent {code} {plain}") == "308 https://shop.example/"
+    lab.cut_hub_and_broker()
+    try:
+        for lost, left in (("n1", "n2"), ("n2", "n1")):
+            lab.lab("kill", lost)
+            try:
+                wait(lambda left=left: fetch(lab, left, ca).startswith("web 1 on"), "a response")
+            finally:
+                lab.lab("boot", lost)
+    finally:
+        lab.lab("heal")
+    wait(lambda: fetch(lab, "n2", ca), "the device to return")
