@@ -31,6 +31,7 @@ from node.failover import restarts
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
 from node.host_checks import HostChecks
+from node.network.link_checks import RelayBudget
 from node.network.manager import NetworkManager
 from node.network.monitor import NetworkMonitor
 from node.network.overlay import OverlayNetwork
@@ -268,7 +269,7 @@ class _Daemon:
             wakeup=self.wakeup,
             report_due=self.report_due,
             rng=Random(),  # noqa: S311 - for jitter, not for security
-            on_mesh=self.failover.mesh.receive_via_mqtt_broker,
+            on_mesh=self.failover.receive_relayed_datagram,
             on_call=lambda frame: self.services.calls.load().receive(frame),
             on_work=self.runtime.activate_podman_service,
             on_state=self.failover.set_uplink_state,
@@ -304,6 +305,7 @@ class _Daemon:
             observed_state=lambda: self.agent.observed,
             probes=self.reconciler.health_checks.prober.latencies,
             clock_offset=lambda: self.hub.clock_offset,
+            relayed_bytes=lambda: self.failover.relayed_bytes,
             published=self.custom_metrics.take,
         )
         return MetricsReporter(
@@ -327,10 +329,14 @@ class _Daemon:
         )
         self.network.set_overlay(overlay)
         self.runtime.veths.allows_fallback = self.services.allows_network_fallback
+        profile = self.settings.uplink_profile
         return NetworkMonitor(
             agent=self.agent,
             veths=self.runtime.veths,
             overlay=overlay,
+            mesh=self.failover.mesh,
+            relay_budget=RelayBudget(profile.mesh_budget, profile.alerts_on_mesh_budget),
+            relayed_bytes=lambda: self.failover.relayed_bytes,
             clock=seconds_since_boot,
             list_written_files=self.runtime.written_files,
             request_refresh=self.wakeup.traffic.set,

@@ -48,6 +48,9 @@ class UplinkProfile:
     """Seconds for which a function's successful runs wait to be reported together."""
     receives_beacons: bool = True
     """Whether to receive the hub's half-hourly heartbeat message, which costs 1 MB a month."""
+    mesh_budget: float = 0.0
+    """Bytes a day of mesh traffic through the broker that make a problem; 0 for no limit."""
+    alerts_on_mesh_budget: bool = False
 
 
 UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
@@ -70,6 +73,7 @@ UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
         keepalive=300,
         report_every=3600.0,
         summary_every=600.0,
+        mesh_budget=5e6,
     ),
     # One MB a month is 33 kB a day: pings take 15 of it.
     "metered": UplinkProfile(
@@ -81,6 +85,8 @@ UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
         report_every=86400.0,
         summary_every=6 * 3600.0,
         receives_beacons=False,
+        mesh_budget=1e6,
+        alerts_on_mesh_budget=True,
     ),
 }
 

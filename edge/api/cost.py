@@ -26,6 +26,7 @@ class CostRow(Struct, frozen=True, kw_only=True):
     received: float = 0.0
     sent: float = 0.0
     written: Annotated[float, doc("bytes written to disk")] = 0.0
+    mesh_relayed: Annotated[float, doc("bytes of heartbeats and gossip through the broker")] = 0.0
     workloads: tuple[WorkloadCost, ...] = ()
     features: Annotated[dict[str, float], doc("feature → bytes of hub traffic it caused")] = {}
 

@@ -155,6 +155,10 @@ class Facts(Value, frozen=True):
     """Why some CDI spec files are unusable, each with a remedy."""
 
 
+WIFI_PROBLEM = "wifi-link"
+"""The kind of `DeviceProblem` of a device on Wi-Fi at a site without a failure timeout."""
+
+
 class DeviceProblem(Value, frozen=True):
     """Something that a device cannot do, or does only through a fallback."""
 

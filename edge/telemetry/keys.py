@@ -109,6 +109,13 @@ METRICS = (
         DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition(
+        "mesh_relayed_bytes",
+        "bytes",
+        "total heartbeat traffic through the broker",
+        "last",
+        "counter",
+    ),
+    MetricDefinition(
         "disk_written_bytes",
         "bytes",
         "total bytes written to disks; writes wear out flash storage",

@@ -36,6 +36,7 @@ SENSOR_NAMES: Mapping[str, str] = {
     "clock_offset_s": "Clock offset",
     "net_rx_bytes": "Received",
     "net_tx_bytes": "Sent",
+    "mesh_relayed_bytes": "Relayed heartbeats",
     "disk_written_bytes": "Written to disk",
 }
 """The display name of each metric in Home Assistant. Other metrics are shown by their key."""

@@ -20,7 +20,8 @@ MESSAGE_OVERHEAD_BYTES = 200
 RX_BYTES_METRIC = "net_rx_bytes"
 TX_BYTES_METRIC = "net_tx_bytes"
 DISK_WRITES_METRIC = "disk_written_bytes"
-BYTE_COUNTER_METRICS = (RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC)
+RELAYED_BYTES_METRIC = "mesh_relayed_bytes"
+BYTE_COUNTER_METRICS = (RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC, RELAYED_BYTES_METRIC)
 TRAFFIC_CATEGORY_BY_TOPIC: Mapping[str, str] = {
     "report": "reports",
     "status": "reports",
@@ -75,6 +76,7 @@ def device_cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, si
         received=costs.get(RX_BYTES_METRIC, 0.0),
         sent=costs.get(TX_BYTES_METRIC, 0.0),
         written=costs.get(DISK_WRITES_METRIC, 0.0),
+        mesh_relayed=costs.get(RELAYED_BYTES_METRIC, 0.0),
         workloads=tuple(
             WorkloadCost(
                 workload=each,

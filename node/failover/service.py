@@ -41,6 +41,8 @@ This limits the traffic on a metered uplink, where regular reports are rare.
 USES_HUB_PROXY_GOSSIP_KEY = "passed-on"
 """Gossip key of devices that reach the broker through a neighbour, and so cannot be proxies."""
 RESTART_POLL_INTERVAL = 0.1  # seconds
+RELAY_OVERHEAD_BYTES = 170
+"""An estimate for each datagram through the broker: MQTT topic, TLS, TCP and its ACK."""
 MAX_QUEUED_DATAGRAMS = 64
 """The most mesh datagrams queued for the MQTT broker: about what one device sends in 5 s."""
 
@@ -69,6 +71,8 @@ class FailoverService:
     """Called when the neighbours' state or gossip changes."""
     can_hand_over_address: Callable[[], bool] = lambda: False
     """Returns whether this device has the floating address, and a neighbour can take it."""
+    relayed_bytes: int = 0
+    """The mesh traffic to and from the broker since the daemon started."""
     _loop: asyncio.AbstractEventLoop = field(init=False)
     _uplink_gossip: GossipPublisher = field(init=False)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -252,6 +256,10 @@ class FailoverService:
         self.mesh.set_hub_connectivity(hub=is_connected, broker=is_connected)
         self._uplink_gossip.publish({USES_HUB_PROXY_GOSSIP_KEY: b"1" if is_passed_on else b""})
 
+    def receive_relayed_datagram(self, datagram: bytes) -> None:
+        self.relayed_bytes += len(datagram) + RELAY_OVERHEAD_BYTES
+        self.mesh.receive_via_mqtt_broker(datagram)
+
     def _publish(self, device: str, datagram: bytes) -> None:
         """Queue a datagram to send via the broker; drop it if the queue is full."""
         ledger = self.agent.ledger
@@ -265,4 +273,6 @@ class FailoverService:
 
     async def _drain_outbox(self, link: HubConnection) -> None:
         while True:
-            await link.relay_gossip_datagram(*await self._outbox.get())
+            topic, datagram = await self._outbox.get()
+            if await link.relay_gossip_datagram(topic, datagram):
+                self.relayed_bytes += len(datagram) + RELAY_OVERHEAD_BYTES

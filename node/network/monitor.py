@@ -2,16 +2,21 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from msgspec import Struct, field
 
 from edge import files
+from edge.documents import SiteNetwork
+from edge.model.status import WIFI_PROBLEM
+from netmesh import netlink
 from node.containers import written_files
 from node.containers.network.veth_manager import VethManager
 from node.containers.replica import Container
 from node.desired.agent import Agent
-from node.network import fallback, wireguard
-from node.network.overlay import OverlayNetwork
+from node.network import fallback, link_checks, link_monitor, wireguard
+from node.network.link_checks import RelayBudget
+from node.network.overlay import OverlayMesh, OverlayNetwork
 
 CHECK_INTERVAL = 10.0
 TUNNEL_PROBE_INTERVAL = 60.0
@@ -31,6 +36,9 @@ class NetworkMonitor(Struct, kw_only=True):
     agent: Agent
     veths: VethManager
     overlay: OverlayNetwork
+    mesh: OverlayMesh
+    relay_budget: RelayBudget
+    relayed_bytes: Callable[[], int]
     clock: Callable[[], float]
     request_refresh: Callable[[], None]
     request_replan: Callable[[], None]
@@ -49,6 +57,9 @@ class NetworkMonitor(Struct, kw_only=True):
             await self.check_containers()
             self._check_forwarding()
             self._check_paths()
+            with suppress(OSError):  # the interfaces cannot be listed
+                self._check_wifi()
+            self.relay_budget.check(self.agent.problems, self.relayed_bytes(), self.clock())
             if self.clock() >= self._probe_at:
                 await self._check_tunnels()
             if any(each.kind in RETRIED_KINDS for each in self.agent.problems.current()):
@@ -110,6 +121,20 @@ class NetworkMonitor(Struct, kw_only=True):
             f"on {self.agent.device.name}: run `sysctl net.ipv6.conf.all.forwarding=1`",
             is_limitation=True,
         )
+
+    def _check_wifi(self) -> None:
+        """Warn before the first stall, which the failure detector cannot tell from a failure."""
+        ledger = self.agent.ledger
+        site = ledger.site_of(ledger.me)
+        network = ledger.newest(SiteNetwork).get(site)
+        view = self.mesh.view
+        is_exposed = view.peers and not (network and network.failure_timeout)
+        if is_exposed and (wireless := link_monitor.wireless_interfaces()):
+            state = netlink.read_network_state()
+            if link_checks.reaches_peers_by_wifi(state, wireless, view):
+                link_checks.report_wifi(self.agent.problems, site)
+                return
+        self.agent.problems.resolve(WIFI_PROBLEM)
 
     def _check_paths(self) -> None:
         """Report the peers that only heartbeats reach.

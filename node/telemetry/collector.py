@@ -28,6 +28,8 @@ class MetricsCollector:
     """Returns how far the hub's clock was ahead, or None if that is unknown."""
     published: Callable[[], Mapping[str, Mapping[str, SeriesSummary]]] = dict
     """Returns the custom metrics that workloads published since the last call."""
+    relayed_bytes: Callable[[], int] = int
+    """Returns the mesh traffic through the broker so far."""
     _cpu: CpuTime | None = None
     _workloads: WorkloadSampler = field(init=False)
 
@@ -38,6 +40,7 @@ class MetricsCollector:
         """Return metrics keyed by ``deployment/workload``; the device's own have the empty key."""
         reading = system.sample_system_metrics(self._cpu, self.disk())
         self._cpu = reading.cpu
+        reading.values["mesh_relayed_bytes"] = self.relayed_bytes()
         offset = self.clock_offset()
         if offset is not None:
             reading.values["clock_offset_s"] = offset

@@ -313,9 +313,9 @@ EXHAUSTIVE_PARTS = {
         (*FAILOVER, "node/lease"),
     ),
     "network-faults": Part(
-        15,
+        18,
         "broken network programs, clients during updates, and changed addresses",
-        integration("network_faults serving_container port_switch address_swap"),
+        integration("network_faults serving_container port_switch address_swap host_network"),
         NETWORK,
     ),
     "connections": Part(

@@ -44,6 +44,10 @@ def _format_device(row: CostRow, costs: Costs, now: float) -> str:
     lines = (total, *workloads)
     measured = units.format_duration(row.measured_for)
     parts = [f"measured over {measured}", tables.format_table(("", *COLUMN_TITLES), lines)]
+    if row.mesh_relayed:
+        line = f"heartbeats through the broker: {units.format_size(row.mesh_relayed)}"
+        monthly = _monthly(row.mesh_relayed, row.measured_for)
+        parts.append(f"{line} ({monthly} a month)" if monthly else line)
     counted_for = now - costs.counted_at
     if row.features:
         features = [

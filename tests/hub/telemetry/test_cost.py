@@ -44,3 +44,12 @@ def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
 def test_device_without_metrics_has_an_empty_row() -> None:
     result = cost.device_cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
     assert (result.node, result.measured_for, result.features) == ("n1", 0, {})
+
+
+def test_cost_row_has_the_heartbeats_through_the_broker() -> None:
+    history = MetricsHistory()
+    for hours, total in enumerate((1000.0, 5e6, 2e6)):  # the daemon restarts before the last
+        at = NOW + 3600 * hours
+        history.record("n1", metrics_message({"mesh_relayed_bytes": total}, at), at)
+    row = cost.device_cost_row(history, MqttTraffic(since=NOW), "n1", "kiel")
+    assert row.mesh_relayed == 7e6 - 1000

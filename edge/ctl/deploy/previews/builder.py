@@ -16,6 +16,7 @@ from edge.ctl.deploy.previews import (
     network_policy,
     replication_plan,
     strict_renames,
+    wifi_links,
 )
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import (
@@ -69,6 +70,8 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     unpublished = lan_clients.find_unpublished(before, deployment, fleet.snapshot.replicas)
     movable = (*planned.failover.movable_lan_workloads, *unpublished)
     plan = _add_client_advice(fleet, request, plan, movable)
+    places = planned.placement.places
+    plan = wifi_links.add_wifi_warning(plan, deployment, places, fleet.snapshot.nodes())
     if not request.is_dry:
         plan = replace(plan, known_notes=_known_notes(fleet, request, planned, data_input))
     return PreparedDeploy(

@@ -1,0 +1,67 @@
+"""Warns of a LAN that can cause needless failovers, or that costs traffic on the uplink."""
+
+from collections.abc import Collection
+from ipaddress import ip_address, ip_network
+
+from msgspec import Struct
+
+from edge import units
+from edge.model.status import WIFI_PROBLEM
+from netmesh.addresses import NetworkState, connected_lan_addresses
+from netmesh.view import MeshView
+from node.device.problems import DeviceProblems
+
+RELAY_PROBLEM = "mesh-traffic"
+RELAY_RECOVERY = units.HOUR
+"""Seconds without relayed traffic after which an exceeded budget counts as kept again."""
+
+
+def reaches_peers_by_wifi(state: NetworkState, wireless: Collection[int], view: MeshView) -> bool:
+    """Return whether only Wi-Fi connects this device to the subnets of its neighbours."""
+    peers = [ip_address(each.address[0]) for each in view.peers.values() if each.address]
+    interfaces = {
+        own.interface
+        for own in connected_lan_addresses(state)
+        if any(peer in ip_network((own.address, own.prefix), strict=False) for peer in peers)
+    }
+    return bool(interfaces) and interfaces.issubset(wireless)
+
+
+def report_wifi(problems: DeviceProblems, site: str) -> None:
+    summary = "it reaches its neighbours by Wi-Fi, where a stall of a second can cause a failover"
+    advice = f"use a cable, or run `edgectl site failure-timeout {site} 10s`"
+    problems.report(WIFI_PROBLEM, summary, advice, is_limitation=True)
+
+
+class RelayBudget(Struct):
+    """A leaky bucket for the mesh traffic through the broker.
+
+    Exceeding it is only reported: without that traffic, healthy devices would be declared dead.
+    """
+
+    bytes_per_day: float
+    """0 for no limit."""
+    raises_alert: bool
+    _level: float = 0.0
+    _total: int = 0
+    _checked_at: float = 0.0
+
+    def check(self, problems: DeviceProblems, total: int, now: float) -> None:
+        """Report or resolve the problem, given the bytes relayed since the daemon started."""
+        budget = self.bytes_per_day
+        if not budget:
+            return
+        rate = budget / units.DAY
+        remaining = max(0.0, self._level - (now - self._checked_at) * rate)
+        self._level = min(budget, remaining + total - self._total)
+        self._total = total
+        self._checked_at = now
+        if self._level >= budget:
+            problems.report(
+                RELAY_PROBLEM,
+                f"heartbeats through the broker exceed {budget / 1e6:g} MB a day of its uplink",
+                "repair the LAN, or give each LAN its own site; see `edgectl cost`",
+                is_limitation=not self.raises_alert,
+            )
+        elif self._level < budget - RELAY_RECOVERY * rate:
+            problems.resolve(RELAY_PROBLEM)
