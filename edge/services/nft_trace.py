@@ -55,7 +55,9 @@ def parse_tables(ruleset: str) -> list[Table]:
         elif kind == "chain" and name in tables:
             tables[name].chains[body["name"]] = body
         elif kind == "rule" and name in tables:
-            tables[name].rules.setdefault(body["chain"], []).append(body["expr"])
+            # nft prints a statement that has no JSON form, such as a map update, as a string.
+            statements = [each for each in body["expr"] if isinstance(each, dict)]
+            tables[name].rules.setdefault(body["chain"], []).append(statements)
     return list(tables.values())
 
 
