@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_collect import broker_node, publish
+from tests.integration.test_collect import publish
 from tests.integration.test_functions import fill
 from tests.support import manual_node
 from tests.support.labs import Lab, wait
@@ -63,6 +63,16 @@ def running_sensors(lab: Lab) -> Iterator[NumberedSensors]:
 def sensors(running_sensors: NumberedSensors) -> NumberedSensors:
     take_lost_messages(running_sensors)
     return running_sensors
+
+
+def broker_node(lab: Lab) -> str:
+    """Ask Podman, because the hub still has the old report of a device that has just booted."""
+
+    def only_node() -> str:
+        nodes = [node for node in NODES if lab.containers(node, "cold")]
+        return nodes[0] if len(nodes) == 1 else ""
+
+    return wait(only_node, "one broker", every=1)
 
 
 def wait_for_messages(sensors: NumberedSensors) -> None:
@@ -123,6 +133,7 @@ def test_topics_without_a_reading_are_listed(lab: Lab) -> None:
 def test_drain_loses_nothing(lab: Lab, sensors: NumberedSensors) -> None:
     node = broker_node(lab)
     lab.edgectl("node", "drain", node)
+    wait(lambda: broker_node(lab) != node, "the broker to move", every=1)
     lab.edgectl("node", "uncordon", node)
     assert not take_lost_messages(sensors)
 
@@ -130,13 +141,13 @@ def test_drain_loses_nothing(lab: Lab, sensors: NumberedSensors) -> None:
 @pytest.mark.timeout(1200)
 def test_failovers_lose_only_what_the_dead_device_had(lab: Lab, sensors: NumberedSensors) -> None:
     for number in range(FAILOVERS):
-        node = wait(lambda: broker_node(lab), "a healthy broker", every=1)
+        node = broker_node(lab)
         sensors.alarms.append((f"leak/failover-{number}", time.monotonic()))
         died_at = cut_power(lab, node)
         wait(lambda: not sensors.alarms, "the new broker", within=90)
         for accepted_at in take_lost_messages(sensors).values():
             assert abs(accepted_at - died_at) < IN_TRANSIT
-        lab.lab("start", node)
+        lab.lab("boot", node)
         wait_for_alert(lab, f"failover-{number}")
         wait(lambda: all(e["state"] == "ready" for e in lab.rows("get", "nodes")), node, every=1)
 
