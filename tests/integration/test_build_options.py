@@ -281,5 +281,5 @@ def test_a_local_image_is_found_in_the_second_engine(box, docker, tmp_path, monk
     for variable, value in (docker | variables).items():
         monkeypatch.setenv(variable, value)
     assert engine.find_engine(os.environ).kind == "podman"
-    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor="")))
+    lookup = ReleaseImages(SimpleNamespace(context=Context(fleet="shop", anchor=""), ui=terminal))
     assert lookup.from_engine(manifest.reference(name), [name]).platforms

@@ -110,7 +110,7 @@ def test_a_build_cancelled_between_steps_leaves_no_working_container(build, podm
         if "COPY" in line:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr(engine.terminal, "print_message", interrupt)
+    monkeypatch.setattr(terminal, "print_message", interrupt)
     with pytest.raises(KeyboardInterrupt):
         build(Build(context=".", inline=f"FROM {BASE_IMAGE}\nCOPY hello /\nRUN sleep 1000\n"))
     assert not podman_box.run(podman.program, "ps", "--all", "--external", "--quiet").strip()
