@@ -91,6 +91,8 @@ def _has_successor(
     is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
         return False
+    if data_moves.handover_target(holder.data, slot):
+        return False  # a device also hands over volumes that no container has created yet
     ask = placement.ask(*spec, schemas.required_schema(spec[0]))
     source = devices.to_scheduler_node(holder, frozenset())
     members = colocation.colocated_replicas(ask, slot)
