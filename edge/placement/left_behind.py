@@ -108,7 +108,9 @@ def find_left_behind_volumes(
             owners = [workload.name for workload in owning]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
-            if workload_of(slot) not in owners:
+            is_removed = all(each.name != workload_of(slot) for each in deployment.workloads)
+            awaits_rename = is_removed and places.get(slot) == node.name
+            if workload_of(slot) not in owners and not awaits_rename:
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)

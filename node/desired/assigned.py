@@ -129,7 +129,7 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
     is_updated = any(rules.deployment_for_replica(each) is newest for each in offered.values())
-    is_updated = is_updated and not _runs_beside_update(place, newest, rules)
+    is_updated = is_updated and not _runs_beside_update(place, offered, rules)
     is_taken_over = limits.is_taken_over(place, rules, is_updated=is_updated)
     is_old = newest.version > place.version and not is_taken_over
     is_drained = rules.device.scheduling == "drained"
@@ -149,11 +149,14 @@ def _is_group_staying(
     return any(rules.deployment_for_replica(each) is signed for each in offered.values())
 
 
-def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
+def _runs_beside_update(
+    place: ReplicaPlace, offered: AssignedReplicas, rules: PlacementRules
+) -> bool:
     """Return whether a takeover that the hub has yet to accept may run beside updated replicas.
 
     The hub may be away. It also waits until the data is ready, so a newer sibling may come first.
     """
+    newest = rules.deployments[place.deployment]
     planned = rules.device.planned.get(place.slot)
     workload = rules.workload(place)
     signed = rules.deployment_for_replica(place)
@@ -164,10 +167,13 @@ def _runs_beside_update(place: ReplicaPlace, newest: Deployment, rules: Placemen
         return own.isdisjoint(volumes.all_named_volumes(newest.workloads))
     is_renamed = any(workload.name in old for old in strict_predecessors(signed, newest).values())
     written = set(volumes.writable_mount_sources(workload))
+    placed = (e for e in (*offered, *rules.device.planned) if deployment_of(e) == newest.name)
+    present = set(map(workload_of, placed))
     has_conflict = any(
         any_conflict(workload.ports, each.ports)
         or not written.isdisjoint(volumes.writable_mount_sources(each))
         for each in newest.workloads
+        if each.name in present
     )
     return not (signed.together or is_renamed or has_conflict)
 

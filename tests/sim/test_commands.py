@@ -500,3 +500,25 @@ def test_rename_keeps_the_port_that_another_deployment_waits_for(world, settings
     assert "menu" in world.hub.state.ledger.deployments
     assert deploy(world, {"api": server}, **settings) == ExitCode.OK
     assert [each.slot for each in world.container_runs if each.is_running] == ["shop/api.1"]
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
+def test_canary_device_takes_over_a_replica_whose_rename_awaits_its_wave(world) -> None:
+    writer = SERVICE | {"volumes": ["logs:/data"]}
+    assert deploy(world, {"db": SERVICE, "queue": writer}) == ExitCode.OK
+    update = {"db": SERVICE | {"env": {"BUILD": "2"}}, "web": writer}
+    rollout = {"healthy_for": "5m", "waves": ["1", "100%"]}
+    assert deploy(world, update, rollout=rollout) == ExitCode.TIMED_OUT
+    (old,) = (each for each in world.container_runs if each.volumes)
+    world.network.cut_links(network.links_between_groups(world.nodes, [network.BROKER]))
+    world.nodes[old.node].cut_power()
+    assert [e.is_running for e in world.run_for(15).container_runs if e.volumes] == [False, True]
+
+
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_volume_is_not_left_behind_while_its_rename_awaits_its_wave(world) -> None:
+    writer = SERVICE | {"volumes": ["logs:/data"], "every": "site"}
+    assert deploy(world, {"queue": writer}) == ExitCode.OK
+    rollout = {"healthy_for": "5m", "waves": ["1", "100%"]}
+    assert deploy(world, {"web": writer}, rollout=rollout) == ExitCode.TIMED_OUT
+    assert Kind.VOLUME_LEFT_BEHIND not in {each.kind for each in diagnosis.current_problems()}
