@@ -44,17 +44,19 @@ class _Device(Struct):
 
     at: float = 0.0
     """The time of the device's newest metrics, by the hub's clock."""
+    message_interval: float = 0.0
+    """Seconds between its rounds of live messages, which do not state their window."""
     latest: LatestValues = field(default_factory=LatestValues)
     traffic: dict[str, _CounterSample] = {}
     open: dict[int, UncompressedBlock] = {}
     """The hours of metrics that are not compressed yet, by hours since the Unix epoch."""
     packed: dict[int, SupportsBytes] = {}
 
-    def update(self, values: Mapping[str, SeriesSummary], at: float, window: float) -> None:
+    def update(self, values: Mapping[str, SeriesSummary], at: float) -> None:
         """Record current values, and the network throughput that follows from them."""
         self.at = at
         for key, summary in values.items():
-            self.latest.update(key, summary, at, window)
+            self.latest.update(key, summary, at, self.message_interval)
             if key in NETWORK_TRAFFIC_METRICS:
                 self.traffic[key] = _update_counter(self.traffic.get(key), at, summary.last)
         self.latest.trim()
@@ -95,8 +97,9 @@ class MetricsHistory:
                 if device.latest.series[key].at < measured_at < now:
                     device.latest.update(key, accepted[key], measured_at, message.window.lasts)
         elif measured_at >= min(device.at, now):
-            device.update(accepted, measured_at, message.window.lasts)
+            device.update(accepted, measured_at)
             if not message.workload:
+                device.message_interval = device.latest.shortest_interval(accepted)
                 device.latest.expire(measured_at)
         self.unsaved_hours.add(hour)
         return len(values) - len(accepted)

@@ -81,6 +81,11 @@ class LatestValues(Struct):
         """Return the current series that have had a value recently."""
         return {key for key in self.current() if not self.series[key].is_expired}
 
+    def shortest_interval(self, keys: Iterable[str]) -> float:
+        """Return the shortest interval of these series, or 0 if none is known yet."""
+        intervals = (self.series[key].interval for key in keys if key in self.series)
+        return min(filter(None, intervals), default=0.0)
+
     def update(self, key: str, summary: SeriesSummary, at: float, window: float) -> None:
         """Record a new value, from a message that covers ``window`` seconds."""
         before = self.series.get(key) or Series(summary.last, at)

@@ -18,8 +18,14 @@ SENSOR = "cold/reader/app_room_c"
 def send(history, minute, **custom):
     """Record one round of messages, in the order in which a device sends them."""
     at = START + 60 * minute
-    history.record("n1", metrics_message({"temp_c": 40.0}, at), at)
-    return history.record("n1", metrics_message({"restarts": 0, **custom}, at, "cold/reader"), at)
+    receive(history, messages.SYSTEM_TOPIC_SUFFIX, {"temp_c": 40.0}, at)
+    leaf = f"{messages.WORKLOAD_TOPIC_SUFFIX}/cold/reader"
+    return receive(history, leaf, {"restarts": 0, **custom}, at)
+
+
+def receive(history, leaf, values, at):
+    payload = messages.encode(metrics_message(values, at).window)
+    return history.record("n1", messages.decode(leaf, payload, at), at)
 
 
 def minutes_with_value(history, minutes, posts):
@@ -108,7 +114,8 @@ def test_metered_link_expires_only_what_its_messages_lack():
 
 def test_expired_series_do_not_count_towards_the_limit():
     history = MetricsHistory()
-    send(history, 0, **{f"app_m{number}": 1.0 for number in range(METRICS_PER_DEVICE_MAX)})
+    for number in range(METRICS_PER_DEVICE_MAX):  # they do not fit into one message
+        send(history, 0, **{f"app_m{number}": 1.0})
     assert minutes_with_value(history, range(1, 8), [1, 7]) == [7]
 
 
