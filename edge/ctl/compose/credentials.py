@@ -86,8 +86,8 @@ _FILE_WITHOUT_SETTINGS = re.compile(
 _WEB_SCRIPT = re.compile(r"\.(?:[cm]?[jt]s(?:\.map)?|[jt]sx|vue|svelte|html?)$")
 _DEFINITE_KEYWORD = re.compile(
     r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
-    r"|MQTT|BROKER|WI_?FI|WPA"
 )
+_NETWORK_KEYWORD = re.compile(r"MQTT|BROKER|WI_?FI|WPA")
 _GENERATED = re.compile(r"[A-Za-z][0-9]|[0-9][A-Za-z]|[0-9]{4}|(?:[a-z][A-Z]{2}.*){2}")
 _LIKELY_TOKEN = re.compile(r"[^=]*=[\w+/=-]{16,}|\w+(?:Token|_token)=[\w+/=-]{8,}")
 """Matches ``name=value``. It applies only to scripts that are small enough to be encrypted."""
@@ -207,7 +207,10 @@ def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> boo
     """Return whether a literal in a web script is a label, a key's name or a parser's token."""
     if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
-    if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:
+    words = _normalized(name)
+    is_lookup_key = bool(_LOOKUP_KEY.search(words))
+    is_network_key = _NETWORK_KEYWORD.search(words) and (is_small or not is_lookup_key)
+    if _DEFINITE_KEYWORD.search(words) or "TOKEN" in name or is_network_key:
         return False
     if is_small and _LIKELY_TOKEN.fullmatch(f"{name}={value}"):
         return False
@@ -216,7 +219,7 @@ def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> boo
     if _GENERATED.search(value):
         return False
     # A false match in a script that is too large to be encrypted would fail the deploy.
-    return not is_small or bool(_LOOKUP_KEY.search(_normalized(name)) or _TOKEN_CLASS.match(value))
+    return not is_small or is_lookup_key or bool(_TOKEN_CLASS.match(value))
 
 
 def _has_keyword(text: str) -> bool:

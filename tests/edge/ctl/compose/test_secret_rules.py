@@ -31,6 +31,7 @@ def test_a_web_site_arrives(load, mode):
     files = {
         "icons.css": '.icon-key:before{content:"k"}' + PADDING,
         "app.js": script + PADDING,
+        "mqtt.js": 'MQTT_STORAGE_KEY = "connections"; a = {wifiLabelKey: "wireless"}' + PADDING,
         "app.js.map": json.dumps({"sourcesContent": ["rowKey = row.name", None]}),
         "ui.js": 'STORAGE_KEY = "basket"; a = {sortKey: "surname", token: "keyword"}',
         "de.json": '{"Password:": "Passwort:"}',
