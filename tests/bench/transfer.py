@@ -146,4 +146,4 @@ def _targets(figures: list[Measurement], mbit: float) -> Iterator[Target]:
             yield Target(what=f"{name}, added at p95", value=added, at_most=limit, unit="s")
         else:
             ratio = figure.median / medians[figure.what, "direct"]
-            yield Target(what=f"{name} / direct", value=ratio, at_most=RATIO_MAX, unit="x")
+            yield Target(what=f"{name} / direct", value=ratio, at_most=RATIO_MAX, unit="×")
