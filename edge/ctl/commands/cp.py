@@ -22,7 +22,7 @@ PLAIN_COPY_WARNING = (
     "warning: a plain copy does not keep owners or special permissions; "
     "to back up or move a volume, use --archive"
 )
-REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
+REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@~-]*):(.*)", re.DOTALL)
 
 
 @click.command()
@@ -67,8 +67,8 @@ def cp(  # noqa: PLR0913 - one for each option
     A plain copy does not keep owners. To keep them, use --archive. To back up a volume that is in
     use, run `edgectl volumes backup`.
     """
-    start = _parse_remote(source)
-    end = _parse_remote(target)
+    start = parse_remote_path(source)
+    end = parse_remote_path(target)
     if (start is None) == (end is None):
         raise CommandExit(ExitCode.USAGE, "cannot copy: exactly one path must be WORKLOAD:/PATH")
     if merge and not (is_archive and end):
@@ -91,7 +91,7 @@ def cp(  # noqa: PLR0913 - one for each option
             _upload(fleet, source, *end, exclude)
 
 
-def _parse_remote(text: str) -> tuple[str, str] | None:
+def parse_remote_path(text: str) -> tuple[str, str] | None:
     """Split ``WORKLOAD:/PATH`` into its two parts; return None for a local path."""
     match = REMOTE_PATH_PATTERN.fullmatch(text)
     if match is None or Path(text).exists():
