@@ -28,6 +28,8 @@ from node.readings.windows import SeriesWindow, WindowId
 
 WATCHED_SERIES_MAX = 2 * SERIES_PER_DEVICE_MAX
 """Silence ends no excursion, so sensors with ever new names would otherwise fill the memory."""
+SENT_CROSSINGS_MAX = 3
+"""In one window of a series."""
 
 
 class _WatchedSeries(Struct):
@@ -39,6 +41,10 @@ class _WatchedSeries(Struct):
     """The newest excursion of each limit, counting the open windows too."""
     is_send_due: bool = False
     """Whether an open window has changed an alert, so that the hub needs it once it closes."""
+    crossed: frozenset[str] = frozenset()
+    """The limits that the newest reading is beyond."""
+    crossings: int = 0
+    """How often that has changed since a window last closed."""
 
     def apply_rules(self, workload: Workload | None, key: SeriesKey) -> None:
         before = self.trackers
@@ -54,6 +60,7 @@ class _WatchedSeries(Struct):
                 for tracker in self.trackers.values():
                     _add_window(tracker, window)
         self.closed_until = max(self.closed_until, until)
+        self.crossings = 0
         for tracker in self.trackers.values():
             tracker.advance(until)
             del tracker.excursions[:-1]
@@ -134,7 +141,17 @@ class LocalAlerts:
             window = SeriesWindow(key, min(at or now, now), seconds, value, value, value)
             if series.trackers and window.end > series.closed_until:
                 windows.merge_into(series.open_windows, [window])
+                self._track_crossings(key, series, value)
                 self._report_changes(key, series)
+
+    def _track_crossings(self, key: SeriesKey, series: _WatchedSeries, value: float) -> None:
+        """A door reports only once that it is open, and the device may fail before ``for`` ends."""
+        limits = (each.limit for each in series.trackers.values())
+        crossed = frozenset(each.name for each in limits if each.is_crossed_by(value))
+        if crossed != series.crossed:
+            series.crossed = crossed
+            series.crossings += 1
+            self._pipeline.record_crossing(key, may_send=series.crossings <= SENT_CROSSINGS_MAX)
 
     def _find_series(self, key: SeriesKey) -> _WatchedSeries:
         """Return a series, and make it the last to be evicted."""

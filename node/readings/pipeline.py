@@ -5,6 +5,7 @@ from typing import Protocol
 
 from edge.mqtt.events import PublishResult
 from edge.telemetry.excursions import format_series
+from edge.telemetry.series import SeriesKey
 from edge.units import HOUR, MINUTE, format_exact_duration
 from node.device.problems import DeviceProblems
 from node.readings.recorder import TOO_MANY_SERIES, Recorder
@@ -50,6 +51,16 @@ class ReadingPipeline:
         self._unanswered_since = self._uptime()
         self._loss_reported_since = self._uptime()
 
+    @property
+    def _is_online(self) -> bool:
+        return self._uplink.is_connected and self.sender.is_hub_answering
+
+    def record_crossing(self, key: SeriesKey, *, may_send: bool) -> None:
+        """Secure a reading that has crossed a limit. Only a fast link sends it early."""
+        self.store.protect(key)
+        if may_send and self._is_online and self.budget.schedule.every <= MINUTE:
+            self.sender.send_now(key)
+
     def maintain(self) -> None:
         """Follow the clock, write to the disk if that is due, and update the problems."""
         self.store.clock.follow_wall_clock()
@@ -57,7 +68,8 @@ class ReadingPipeline:
         self.budget.reserve(is_sending=self._uplink.accepts_series)
         self.store.correct_estimated_times(self.budget.schedule.window)
         self.sender.expire_uploads()
-        is_online = self._uplink.is_connected and self.sender.is_hub_answering
+        is_online = self._is_online
+        self.store.protect()
         self.store.spool_if_due(self.sender.unsent_windows(), is_online=is_online)
         uptime = self._uptime()
         if is_online or not self._uplink.is_connected:

@@ -2,6 +2,7 @@
 
 The buffer has a write-ahead log in the run folder, a tmpfs. It therefore survives a crash of the
 daemon without wearing the flash. At shutdown it is also written to disk, in case of a reboot.
+So are the windows in which an alert's limit was crossed, which a sensor may never report again.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,6 +13,8 @@ from msgspec.structs import replace
 
 from edge import files
 from edge.errors import StoreError
+from edge.rate_limit import RateLimit, TokenBucket
+from edge.telemetry.series import SeriesKey
 from edge.units import KIB, MIB, MINUTE
 from node.readings import records, windows
 from node.readings.clock import BootTime, ClockSources, ReadingClock, estimate_boot_time
@@ -21,6 +24,8 @@ from node.settings import Settings
 
 SPOOL_INTERVAL = 5 * MINUTE
 """How long closed windows stay in the buffer. Each write costs about 23 kB on ext4."""
+PROTECTION_RATE_LIMIT = RateLimit(burst=12.0, per_second=1 / SPOOL_INTERVAL)
+"""Keeps a value that hovers at its limit from wearing the flash."""
 BUFFER_WINDOWS_MAX = 16_384
 LOG_GROWTH_MAX_BYTES = 256 * KIB
 LOG_MAX_BYTES = 16 * MIB
@@ -63,9 +68,14 @@ class ReadingStore:
         self.clock = ReadingClock(sources, boot)
         self.clock.follow_wall_clock()
         self.rewrite_log()
+        self._protected = set(self.buffer) if self._shutdown_file.exists() else set()
+        """The windows in the shutdown file."""
+        self._to_protect: set[SeriesKey] = set()
+        self._protections = TokenBucket(PROTECTION_RATE_LIMIT)
         if self._is_log_current:
             with suppress(StoreError):
-                files.remove(self._shutdown_file)
+                if not self._protected:
+                    files.remove(self._shutdown_file)
                 files.remove_temporary_files(settings.readings_folder)
 
     def add(self, added: Sequence[SeriesWindow]) -> None:
@@ -87,6 +97,16 @@ class ReadingStore:
             if self.buffer.get(window.id) is window:
                 del self.buffer[window.id]
         self.rewrite_log()
+        if not self._protected <= self.buffer.keys():
+            self._save_protected()
+
+    def protect(self, *keys: SeriesKey) -> None:
+        """Make these series' windows survive a power cut, now or in a later call."""
+        self._to_protect.update(keys)
+        if self._to_protect and self._protections.take(self.clock.sources.uptime()):
+            self._protected |= {e.id for e in self.buffer.values() if e.key in self._to_protect}
+            self._to_protect.clear()
+            self._save_protected()
 
     def correct_estimated_times(self, seconds: int) -> None:
         """Once the time is known, move this boot's readings to their windows of ``seconds``."""
@@ -132,14 +152,14 @@ class ReadingStore:
         self._log_growth = 0
         self._is_log_current = False
         with suppress(StoreError):
-            files.write_without_fsync(str(self._log), self._encode_buffer())
+            files.write_without_fsync(str(self._log), self._encode(self.buffer.values()))
             self._is_log_current = True
 
     def close(self) -> None:
         self.rewrite_log()
         with suppress(StoreError, OSError):  # with a full disk, only a reboot loses the buffer
             if self.buffer or self.loss or not self.spool.is_empty:
-                files.write(self._shutdown_file, self._encode_buffer())
+                files.write(self._shutdown_file, self._encode(self.buffer.values()))
                 if not self._is_log_current:
                     self._log.unlink()
             else:  # after the next boot, this service need not be loaded
@@ -157,7 +177,16 @@ class ReadingStore:
             self.write_error = ""
             self.remove(closed)
 
-    def _encode_buffer(self) -> bytes:
+    def _save_protected(self) -> None:
+        self._protected &= self.buffer.keys()
+        if protected := [each for each in self.buffer.values() if each.id in self._protected]:
+            with suppress(StoreError):
+                files.write(self._shutdown_file, self._encode(protected))
+                return
+        with suppress(StoreError):  # an outdated window would replace the hub's last value
+            files.remove(self._shutdown_file)
+
+    def _encode(self, buffered: Iterable[SeriesWindow]) -> bytes:
         header = BufferHeader(
             boot_id=self.clock.sources.boot_id,
             boot=self.clock.boot,
@@ -165,7 +194,7 @@ class ReadingStore:
             cursor=self.spool.cursor,
             loss=self.loss,
         )
-        return records.encode_record(header) + records.encode_record(list(self.buffer.values()))
+        return records.encode_record(header) + records.encode_record(list(buffered))
 
     def _load(self, *, has_log: bool) -> BufferHeader | None:
         try:

@@ -97,3 +97,34 @@ async def test_a_second_alert_has_its_own_start_and_peak(tmp_path):
     for value in (30, -18, 7):
         await device.measure(value, 120)
     assert [(each["peak"], each["since"]) for each in device.active()] == [(7, START + 240)]
+
+
+async def test_a_crossing_reaches_the_hub_before_it_has_lasted_for_the_duration(tmp_path):
+    device = Freezer(tmp_path, 600.0)
+    await device.measure(-18, 80)
+    await device.measure(7, 0)
+    await device.run(1, step=1)
+    assert device.hub.points[KEY, START + 60] == (7, 7, 7)
+
+
+@pytest.mark.parametrize("earlier", ["start_daemon", "restart_daemon", "cut_power"])
+async def test_a_crossing_outlasts_a_power_cut_of_an_offline_device(tmp_path, earlier):
+    device = Freezer(tmp_path, 600.0)
+    device.hub.is_connected = False
+    await device.measure(7, 20)
+    getattr(device, earlier)()
+    device.cut_power()
+    device.hub.is_connected = True
+    await device.run(180)
+    assert device.hub.points == {(KEY, START): (7, 7, 7)}
+
+
+async def test_a_saved_crossing_does_not_replace_a_later_reading(tmp_path):
+    device = Freezer(tmp_path, 600.0)
+    device.hub.is_connected = False
+    await device.measure(7, 20)
+    device.hub.is_connected = True
+    await device.measure(6, 180)
+    device.cut_power()
+    await device.run(180)
+    assert device.hub.points == {(KEY, START): (6, 6, 7)}
