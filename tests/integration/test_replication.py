@@ -153,7 +153,10 @@ def test_copy_that_needs_promotion_never_starts_by_itself(lab: Lab) -> None:
     lab.edgectl("volumes", "promote", f"manual/data@{standby}", "--yes")
     assert not manual.missing_rows(standby)
     lab.lab("boot", node)
-    remove_diverged(manual, node)
+    # The old original becomes a copy, unless the idle database wrote after the last sync.
+    demoted = {(node, "copy"), (node, "diverged")}
+    if (node, "diverged") in wait(lambda: demoted & manual.volumes().keys(), "the demotion"):
+        remove_diverged(manual, node)
     assert manual.connect((node,)) is None
     lab.edgectl("delete", "manual")
 
