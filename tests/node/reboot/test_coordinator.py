@@ -5,8 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.model import NO_TIMEOUT, Busy, Run
 from netmesh.view import MeshView
+from node.device.problems import DeviceProblems
 from node.failover.downtime import DowntimeTracker
 from node.failover.models import FailoverInput
 from node.reboot.coordinator import Coordinator
@@ -15,7 +17,7 @@ from tests.support import builders
 BUSY = Busy(http="http://:80/busy", at_most=100.0)
 
 
-def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, **settings):
+def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, fault="", **settings):
     """Ask a new coordinator, as a restarted daemon would; an ``answer`` of None never comes."""
 
     async def probe(*_):
@@ -32,6 +34,9 @@ def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, **se
     agent = SimpleNamespace(
         replicas=lambda: [replica], observed=SimpleNamespace(containers=[container])
     )
+    agent.problems = DeviceProblems()
+    if fault:
+        agent.problems.report(fault, "summary", "advice")
     failover = SimpleNamespace(
         agent=agent, failover_loop=loop, settings=SimpleNamespace(run=folder)
     )
@@ -68,3 +73,9 @@ def test_only_the_last_attempt_of_an_endless_job_delays_a_reboot(tmp_path, timeo
     job = Run(timeout=timeout, retries=2)
     blocker = find_blocker(tmp_path, attempt=SimpleNamespace(number=number), busy=None, run=job)
     assert bool(blocker) == waits
+
+
+def test_a_full_disk_without_a_reserve_delays_only_a_reboot(tmp_path):
+    assert find_blocker(tmp_path, busy=None, fault=NO_RESERVE_PROBLEM)
+    assert not find_blocker(tmp_path, busy=None, fault=NO_RESERVE_PROBLEM, reboots=False)
+    assert not find_blocker(tmp_path, busy=None, fault="dns")
