@@ -22,7 +22,10 @@ class WorkloadCanaries:
         promoted = scope.control.wave if scope.control else 0
         self._first_wave = 0 if scope.has_spare_canary and not promoted else promoted + 1
         if promoted and scope.control and scope.control.action != "promote":
-            self._first_wave = promoted  # only the waves before it were skipped
+            # A later command also repeats a promotion's wave. Skipped waves lack the change.
+            earlier = {_variant(unit) for unit in scope.units if unit.wave < promoted}
+            if any(_variant(unit) not in earlier for unit in scope.units):
+                self._first_wave = promoted
         self.add(filter(scope.has_new_revision, scope.units))
 
     def add(self, updated: Iterable[RolloutReplica]) -> None:
