@@ -1,0 +1,41 @@
+"""How a recovery file appears in the fleet's list of trusted keys.
+
+It has a spare root key, and an operator entry that never expires and whose signing key was
+discarded. Every release of edgectl therefore encrypts each secret for the file too. The entry's
+name links it to the root key, because a new field would lock out older releases.
+"""
+
+from edge.documents import Operator, Trust
+from edge.trust.authority import TIMESTAMP_MAX
+
+NAME_PREFIX = "recovery-file:"
+ROOT_ID_LENGTH = 8  # characters of the root key; enough to tell 16 keys apart
+
+
+def entry_name(root: str) -> str:
+    """Return the name of the operator entry that belongs to a spare root key."""
+    return NAME_PREFIX + root[:ROOT_ID_LENGTH]
+
+
+def build_entry(root: str, key: str, seal: str) -> Operator:
+    return Operator(name=entry_name(root), key=key, seal=seal, expires_at=TIMESTAMP_MAX)
+
+
+def is_entry_name(name: str) -> bool:
+    return name.startswith(NAME_PREFIX)
+
+
+def entries(trust: Trust) -> tuple[Operator, ...]:
+    """Return the entries of recovery files; there are two while one replaces the other."""
+    return tuple(each for each in trust.operators if is_entry_name(each.name))
+
+
+def signing_operators(trust: Trust) -> tuple[Operator, ...]:
+    """Return the operators without the entries of recovery files, which cannot sign."""
+    return tuple(each for each in trust.operators if not is_entry_name(each.name))
+
+
+def spare_root_keys(trust: Trust) -> tuple[str, ...]:
+    """Return the root keys that are in recovery files."""
+    names = {each.name for each in entries(trust)}
+    return tuple(key for key in trust.root.keys if entry_name(key) in names)
