@@ -39,11 +39,13 @@ from edge.documents import (
     RestrictedKey,
     Tombstone,
     Trust,
+    codec,
     schemas,
 )
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import SigningKey
 from edge.trust import Ledger, Refused, approvals, grants
+from edge.trust.ledger import root_fingerprint
 
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
@@ -116,6 +118,11 @@ class Fleet(Struct, kw_only=True, dict=True):
             problem = f"cannot use context {self.name!r}: its list of trusted keys is missing"
             raise ConfigError(f"{problem}; restore {self.folder} from a backup")
         return self.ledger.trust
+
+    @property
+    def root_fingerprint(self) -> str:
+        """Return the fingerprint of the current root keys; `Context.anchor` is the first one."""
+        return root_fingerprint(self.trusted_keys.root)
 
     @property
     def hub(self) -> HubClient:
@@ -294,6 +301,16 @@ class Fleet(Struct, kw_only=True, dict=True):
             self._follow_hub_move(before, self._signed_url)
         if newer:
             self.store.save()
+
+    def resubmit_lost_key_lists(self) -> None:
+        """Give a hub that was restored from a backup the lists of trusted keys that it lacks."""
+        if self.hub.get_trusted_key_updates(self.trusted_keys.version - 1):
+            return
+        on_hub = self.hub.get_trusted_key_updates(0)
+        newest = max((codec.parse_unverified(each).counter for each in on_hub), default=(0,))
+        lost = [each for each in self.store.chain if codec.parse_unverified(each).counter > newest]
+        self.hub.submit_signed_documents(lost)
+        self.ui.print_message("note: the hub lacked the newest list of trusted keys; sent it again")
 
     def _follow_hub_move(self, old: str, new: str) -> None:
         """Update the context when the hub's URL changes, unless the user set a custom URL."""

@@ -17,12 +17,25 @@ from edge.trust.hubkeys import HubKeys
 from edge.units import DAY
 
 OPERATOR_KEY_LIFETIME = 365 * DAY
+MAX_ROOT_KEYS = 16  # the most that devices accept
 
 
 def initial_trust_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
     """Return the fleet's first list of trusted keys: one root key, one operator, no hub."""
     root_keys = KeySet(keys=(root,))
     return Trust(fleet=fleet, version=1, issued_at=now, root=root_keys, operators=(operator,))
+
+
+def with_root_keys(trust: Trust, keys: Iterable[str], version: int, now: float) -> Trust:
+    """Return the next trusted-key list, with these public root keys instead of the present ones."""
+    root = msgspec.structs.replace(trust.root, keys=tuple(dict.fromkeys(keys)))
+    if not root.keys:
+        advice = "replace it with `edgectl root rotate`"
+        raise ConfigError(f"cannot remove the fleet's last root key; {advice}")
+    if len(root.keys) > MAX_ROOT_KEYS:
+        advice = "run `edgectl root remove` first"
+        raise ConfigError(f"cannot have more than {MAX_ROOT_KEYS} root keys; {advice}")
+    return _next(trust, version, now, root=root)
 
 
 def with_trusted_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
