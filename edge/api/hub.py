@@ -80,6 +80,9 @@ class Result(Struct, frozen=True, kw_only=True):
     certificate: Annotated[
         str, doc("the issued certificate (PEM), for a `member` or `certificate-request` document")
     ] = ""
+    envelope: Annotated[
+        str, doc("the hub's copy of a known join token, which another operator may have signed")
+    ] = ""
 
 
 class Results(Struct, frozen=True, kw_only=True):

@@ -72,8 +72,14 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
     return None
 
 
-def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
-    """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key."""
+def open_secret(
+    secret: Secret, key: sealing.Opener, ledger: Ledger, authors: frozenset[str] | None = None
+) -> bytes:
+    """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key.
+
+    ``authors`` limits who may have signed the plaintext. That does not name its scope, so a scoped
+    operator could otherwise sign another scope's ciphertext, and have it shared with their own.
+    """
     if secret.is_removed:
         raise _unusable(secret, "not-sealed-to-us", "it was removed")
     owner = ledger.owner(_deployment_stream(secret.name))
@@ -81,7 +87,10 @@ def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
         raise _unusable(secret, "out-of-scope", "its deployment belongs to another operator scope")
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
-        if not envelope.signers(sealed) & ledger.operators.keys():
+        signers = envelope.signers(sealed)
+        if authors is not None and not signers & authors:
+            raise _unusable(secret, "re-wrapped", "another operator encrypted the value")
+        if not signers & ledger.operators.keys():
             raise _unusable(secret, "not-authorised", "no operator signed the secret's value")
         value = documents.parse(sealed.payload_type, sealed.body)
         if not isinstance(value, SecretValue) or _addressing(value) != _addressing(secret):

@@ -3,7 +3,8 @@
 A new machine rejects what such an operator signed, and so does not recognise the older devices.
 A device that was offline rejects the deletions and rollout commands that it missed. Most of these
 documents can be signed again as new versions. A join token has only one version, and enrolment
-records refer to it for ever, so it gets a countersignature instead.
+records refer to it for ever, and a secret's new version would restart containers. So these two keep
+their content, and only get other signatures.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -13,15 +14,17 @@ from functools import cache
 from msgspec import structs
 
 from edge import envelope
-from edge.documents import Control, Node, Tombstone, Voucher, kinds
+from edge.documents import Control, Node, Secret, Tombstone, Voucher, kinds
 from edge.documents.base import SettingsDocument
 from edge.sealing import Signer
 from edge.text_utils import without_advice
-from edge.trust import approvals, authority
+from edge.trust import approvals, authority, operator_rules
 from edge.trust.judge import judge
 from edge.trust.ledger import Ledger
-from edge.trust.verdict import Accepted, Known, Refused, Verdict
+from edge.trust.rule_input import VerificationInput
+from edge.trust.verdict import Accepted, Known, Refused
 
+ADOPTION_TYPE = f"{envelope.TYPE_PREFIX}token-adoption.v1+json"
 CountersignedDocument = Voucher | Node | SettingsDocument | Control | Tombstone
 """The kinds that a person can check from one line. The others hold code, secrets or credentials."""
 DeviceVersions = Iterable[tuple[str, Iterable[tuple[str, int]]]]
@@ -29,11 +32,11 @@ DeviceVersions = Iterable[tuple[str, Iterable[tuple[str, int]]]]
 
 
 def lapsed_documents(
-    ledger: Ledger, now: float, deletions: Iterable[Tombstone] = ()
+    ledger: Ledger, now: float, others: Iterable[Tombstone | Voucher] = ()
 ) -> dict[str, list[CountersignedDocument]]:
     """Return the documents in use that need a countersignature, by the lapsed operator's name.
 
-    Of a fleet's many deletions, only ``deletions`` are checked: see `missed_deletions`.
+    Of a fleet's deletions and unused join tokens, only those in ``others`` are checked.
     """
 
     @cache  # thousands of devices share a few signers
@@ -43,7 +46,7 @@ def lapsed_documents(
     lapsed: dict[str, list[CountersignedDocument]] = {}
     if not has_lapsed_operator(ledger, now):
         return lapsed
-    for document in (*_documents_in_use(ledger, now), *deletions):
+    for document in (*_documents_in_use(ledger, now), *others):
         name = lapsed_signer(ledger.signed.get(document.stream, frozenset()))
         if not name and isinstance(document, Node):
             name = _removed_approver(ledger, document.device)
@@ -126,17 +129,60 @@ def countersign(data: bytes, signer: Signer) -> bytes:
     return envelope.encode(structs.replace(sealed, signatures=signatures))
 
 
-def accept_countersignature(verdict: Verdict, ledger: Ledger, now: float | None) -> Verdict:
-    """Treat a known join token as new if a countersignature makes it verifiable again.
+def adopt_token(data: bytes, signer: Signer) -> bytes:
+    """Replace a join token's signatures, so that it admits devices again.
 
-    A lapsed signature must remain on it, because that keeps the token from admitting more devices.
-    ``now`` is None on replay.
+    A second signature, for `ADOPTION_TYPE`, states that intent. Otherwise anyone could reopen a
+    countersigned token by dropping its creator's signature. Every release ignores the second one.
     """
-    if not (isinstance(verdict, Known) and isinstance(verdict.document, Voucher)):
+    sealed = envelope.decode(data)
+    own = envelope.decode(envelope.sign(sealed.payload_type, sealed.body, [signer]))
+    intent = envelope.decode(envelope.sign(ADOPTION_TYPE, sealed.body, [signer]))
+    return envelope.encode(structs.replace(sealed, signatures=own.signatures + intent.signatures))
+
+
+def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
+    """Yield the join tokens that would admit devices if their only signer had not lapsed."""
+    for token in ledger.vouchers.values():
+        signers = ledger.signed.get(token.stream, frozenset())
+        has_uses = len(ledger.uses.get(token.id, ())) < token.uses
+        is_open = has_uses and now < token.closes_at and token.id not in ledger.closed
+        if is_open and len(signers) == 1 and lapsed_operator(ledger, signers, now):
+            yield token
+
+
+def is_valid_as_new(
+    document: Voucher | Secret, signers: frozenset[str], ledger: Ledger, now: float
+) -> bool:
+    """Return whether a machine that has never seen a document would accept these signers."""
+    context = VerificationInput(
+        document=document, digest="unseen", signers=signers, ledger=ledger, now=now
+    )
+    return operator_rules.RULES[type(document)](context) is None
+
+
+def accept_countersignature(
+    verdict: Known, stored: bytes, ledger: Ledger, now: float | None
+) -> Accepted | Known:
+    """Treat a known join token or secret as new if its signatures make it verifiable again.
+
+    ``stored`` is the envelope that it would replace; a document that stays known is returned with
+    that one. ``now`` is None on replay.
+    """
+    document = verdict.document
+    if not isinstance(document, Voucher | Secret) or verdict.envelope == stored:
         return verdict
-    stream = verdict.document.stream
-    is_needed = now is None or authority.lapsed_signers(ledger, stream, now)
-    if not (is_needed and verdict.signers & ledger.signed.get(stream, frozenset())):
-        return verdict
-    as_new = judge(verdict.envelope, replace(ledger, heads={}), now)
-    return as_new if isinstance(as_new, Accepted) else verdict
+    before = envelope.signers(envelope.decode(stored))
+    unchanged = structs.replace(verdict, envelope=stored, signers=before)
+    if now is not None:
+        is_needed = not is_valid_as_new(document, before, ledger, now)
+        if not (is_needed and is_valid_as_new(document, verdict.signers, ledger, now)):
+            return unchanged
+    # A lapsed signature that remains on a token keeps it from admitting more devices.
+    if isinstance(document, Voucher) and not verdict.signers & before:
+        intent = structs.replace(envelope.decode(verdict.envelope), payload_type=ADOPTION_TYPE)
+        if envelope.signers(intent) != verdict.signers:
+            return unchanged
+    return Accepted(
+        document=document, digest=verdict.digest, envelope=verdict.envelope, signers=verdict.signers
+    )

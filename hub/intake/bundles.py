@@ -34,7 +34,7 @@ from edge.documents import (
     kinds,
 )
 from edge.errors import WireError
-from edge.trust import Accepted, Known, Refused, Verdict, grants, judge, succession
+from edge.trust import Accepted, Known, Refused, Verdict, grants, judge
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.upgrades import releases
 from hub.blobs import access
@@ -79,6 +79,8 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     """The verification results of a batch of signed documents, one for each document."""
 
     verdicts: tuple[Verdict, ...]
+    has_countersigned_token: bool = False
+    """Whether a join token or a secret got other signatures, which leaves its digest unchanged."""
 
     @property
     def accepted_documents(self) -> tuple[Accepted, ...]:
@@ -114,7 +116,8 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     def is_preparatory(self, deployments: Container[str]) -> bool:
         """Return whether the batch only has new documents of the kinds that precede a revision."""
         accepted = [each.document for each in self.accepted_documents]
-        return len(accepted) == len(self.verdicts) > 0 and all(
+        is_all_new = len(accepted) == len(self.verdicts) > 0 and not self.has_countersigned_token
+        return is_all_new and all(
             isinstance(each, Node | Voters) or _is_unused_secret(each, deployments)
             for each in accepted
         )
@@ -129,11 +132,6 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
         """Return whether a dashboard client was granted a certificate."""
         subjects = (certificate_subject(each.document) for each in self.accepted_documents)
         return any(each.subject.startswith(READ_ONLY_CLIENT_PREFIX) for each in subjects if each)
-
-    @property
-    def has_countersigned_token(self) -> bool:
-        tokens = (each for each in self.accepted_documents if isinstance(each.document, Voucher))
-        return any(len(each.signers) > 1 for each in tokens)
 
     @property
     def has_revocation(self) -> bool:
@@ -167,9 +165,12 @@ def verify_and_apply_documents(
     ``bearer`` is the subject of the client certificate that was sent with them, if any.
     """
     verdicts: list[Verdict] = []
+    has_countersignature = False
     for data in envelopes:
         verdict = judge(data, state.ledger, now)
-        verdict = succession.accept_countersignature(verdict, state.ledger, now)
+        if isinstance(verdict, Known):
+            verdict = state.accept_countersignature(verdict, now)
+            has_countersignature |= isinstance(verdict, Accepted)
         if isinstance(verdict, Refused) and bearer is not None:
             verdict = _verify_as_enrolled(data, state, bearer, now) or verdict
         if not isinstance(verdict, Refused):
@@ -181,7 +182,9 @@ def verify_and_apply_documents(
             break
         if isinstance(verdict, Accepted):
             state.add_document(verdict)
-    return DocumentBatchResult(verdicts=tuple(verdicts))
+    return DocumentBatchResult(
+        verdicts=tuple(verdicts), has_countersigned_token=has_countersignature
+    )
 
 
 def accept_recovered_documents(
@@ -289,12 +292,14 @@ def to_api_result(verdict: Verdict, certificate: bytes = b"") -> Result:
         return Result(
             kind=verdict.kind, result="refused", reason=verdict.reason, problem=verdict.problem
         )
+    is_known_token = isinstance(verdict, Known) and isinstance(verdict.document, Voucher)
     return Result(
         kind=documents.kind_of(type(verdict.document)),
         stream=verdict.document.stream,
         digest=verdict.digest,
         result="accepted" if isinstance(verdict, Accepted) else "known",
         certificate=certificate.decode(),
+        envelope=verdict.envelope.decode() if is_known_token else "",
     )
 
 

@@ -275,6 +275,13 @@ class HubState(Struct, kw_only=True):
         self.viewers.record_requester(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
 
+    def accept_countersignature(self, known: Known, now: float | None) -> Accepted | Known:
+        """Treat a known document as new if its signatures replace those of a lapsed operator."""
+        stored = self.cache.get(known.document.stream)
+        if stored is None:
+            return known
+        return succession.accept_countersignature(known, stored.envelope, self.ledger, now)
+
     def add_hub_signed_document(self, document: Document, digest: str, envelope: bytes) -> None:
         """Add a document that the hub has just signed."""
         self.ledger.record(Known(document=document, digest=digest, envelope=envelope))
@@ -397,7 +404,9 @@ def _reset_timers(record: RolloutRecord) -> RolloutRecord:
 
 def _replay(state: HubState, stored: DocumentRow) -> None:
     verdict = judge(stored.envelope, state.ledger, None)
-    match succession.accept_countersignature(verdict, state.ledger, None):
+    if isinstance(verdict, Known):
+        verdict = state.accept_countersignature(verdict, None)
+    match verdict:
         case Accepted() as accepted:
             state.add_document(accepted)
         case Refused():

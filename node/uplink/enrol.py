@@ -16,12 +16,13 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import documents, errors, files, sealing, tls
+from edge import documents, envelope, errors, files, sealing, tls
 from edge.documents import CertificateRequest, Member, Trust, Voucher
 from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unreachable, WireError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
-from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
+from edge.trust import Accepted, Head, Known, Ledger, Refused, authority, judge
+from edge.trust.ledger import root_fingerprint
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi
@@ -81,10 +82,17 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     _find_trust(device, url)
     hub = _verified_hub(device, url)
-    voucher = _verify_voucher(device, join)
+    voucher = _verify_voucher(device, join, hub)
     replaced = voucher.document.replaces if isinstance(voucher.document, Voucher) else ""
     document = _sign_member(device, join, voucher, replaced or name)
-    _save_certificate(device, hub.submit(document))
+    try:
+        certificate = hub.submit(document)
+    except RequestError as error:
+        if error.reason != "unknown-voucher":
+            raise
+        # The hub was replaced or restored. Always sending the token would use up its rate limit.
+        certificate = hub.submit(voucher.envelope, document)
+    _save_certificate(device, certificate)
     _accept(device, voucher)
     _accept(device, judge(document, device.ledger, device.clock()))
     hub_discovery.save_hub_proxy_address(device.store.folder, url, device.ledger)
@@ -108,7 +116,8 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     join token's permissions and expiry limit the harm of a leak. Raises `StoreError` if it cannot
     be deleted.
     """
-    if join is None or (join.fleet, join.root) != (ledger.fleet, ledger.anchor):
+    roots = (ledger.anchor, *map(root_fingerprint, ledger.roots))
+    if join is None or join.fleet != ledger.fleet or join.root not in roots:
         return False
     secret = path.resolve()  # delete the target, not a symlink
     if not secret.is_file():  # a pipe leaves nothing to delete
@@ -215,8 +224,16 @@ def _expected_name(url: str, trust: Trust) -> str:
     return own if own in hosts else next(iter(hosts), own)
 
 
-def _verify_voucher(device: Device, join: JoinFile) -> Accepted | Known:
+def _verify_voucher(device: Device, join: JoinFile, hub: HubApi) -> Accepted | Known:
+    """Verify the join token; if its signer has left, use the hub's copy of the same content."""
     verdict = judge(join.voucher, device.ledger, device.clock())
+    if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
+        copy = judge(hub.fetch_token_copy(join.voucher), device.ledger, device.clock())
+        if isinstance(copy, Refused) or copy.digest != envelope.decode(join.voucher).digest:
+            advice = "run `edgectl operator countersign`, or create another join file"
+            problem = f"cannot use the join file: {verdict.problem}; {advice}"
+            raise TrustError("unknown-voucher", problem)
+        verdict = copy
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
         problem = verdict.problem if isinstance(verdict, Refused) else "the file has no join token"
         raise TrustError("unknown-voucher", f"cannot use the join file: {problem}")

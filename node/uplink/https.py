@@ -35,6 +35,7 @@ class _Result(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     problem: str = ""
     certificate: str = ""
+    envelope: str = ""
 
 
 class _Response(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,6 +79,11 @@ class HubApi:
         """Return the fleet's newest signed revocation list, if there is one."""
         status, body = self._request("GET", "/v1/revocation", None)
         return envelope.unbundle(body) if status == http.client.OK else ()
+
+    def fetch_token_copy(self, token: bytes) -> bytes:
+        """Submit a signed join token; return the hub's copy of it, or b"" if it had none."""
+        _, response = self._request("POST", "/v1/documents", envelope.bundle([token]))
+        return next((each.envelope.encode() for each in _decode(response).results), b"")
 
     def submit(self, *documents: bytes, certificate: str = "") -> str:
         """Submit signed documents to the hub; return the TLS certificate issued for the last.

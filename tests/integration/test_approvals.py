@@ -188,7 +188,7 @@ def test_deletion_by_a_removed_operator_is_signed_again(shop, remedy):
     successor.edgectl("delete", "promo", code=3)
 
 
-def test_countersigns_rollout_commands_and_names_what_it_cannot_sign(shop, monkeypatch):
+def test_countersigns_rollout_commands_and_secrets(shop, monkeypatch):
     join(shop, "paused")
     shop.ec("deploy", shop.manifest("paused", sites='["paused"]'))
     finn = shop.operator("finn")
@@ -205,5 +205,5 @@ def test_countersigns_rollout_commands_and_names_what_it_cannot_sign(shop, monke
         fleet.snapshot.documents("control/", "maintenance/", "secret/paused/")
         assert [each.action for each in fleet.ledger.controls.values()] == ["pause"]
         assert "paused" in fleet.ledger.quiet(time.time())
-        assert not fleet.ledger.secrets
-    assert "secret set paused/pin" in done.stderr
+        assert "paused/pin" in fleet.snapshot.boxes
+    assert "paused/pin" in done.stderr

@@ -1,7 +1,7 @@
 """Fetches the documents of a removed or expired operator, and signs them again."""
 
 import copy
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import assert_never
 
 from msgspec import Struct
@@ -16,6 +16,7 @@ from edge.documents import (
     Control,
     Maintenance,
     Node,
+    Secret,
     Tombstone,
     Voters,
     Voucher,
@@ -23,7 +24,8 @@ from edge.documents import (
 )
 from edge.documents.base import SettingsDocument
 from edge.errors import ConfigError
-from edge.text_utils import join_truncated
+from edge.sealing import Signer
+from edge.text_utils import join_truncated, pluralise
 from edge.trust import (
     Accepted,
     Known,
@@ -42,8 +44,9 @@ ALL_PREFIXES = REVIEWED_PREFIXES + tuple(
     prefix
     for prefix, kind in kinds.STORED_KINDS.items()
     if operator_rules.RULES.keys() & kind.types and not f"{prefix}/".startswith(REVIEWED_PREFIXES)
+    if Secret not in kind.types
 )
-"""Those, and every other kind that operators sign."""
+"""Those, and every other kind that operators sign, except secrets."""
 
 
 class Review(Struct, frozen=True, kw_only=True):
@@ -54,12 +57,16 @@ class Review(Struct, frozen=True, kw_only=True):
     """The verified documents, by name."""
     missed_deletions: Mapping[str, Sequence[str]]
     """Deployment name → the devices that still have it, and reject its deletion."""
+    open_tokens: frozenset[str] = frozenset()
+    """The document names of the join tokens that will admit devices again."""
 
     def lapsed_documents(self, now: float) -> dict[str, list[CountersignedDocument]]:
         """Return the documents that need a countersignature, by the lapsed operator's name."""
         verdicts = (self.verdicts.get(f"deployment/{name}") for name in self.missed_deletions)
         deletions = (e.document for e in verdicts if e and isinstance(e.document, Tombstone))
-        return succession.lapsed_documents(self.ledger, now, deletions)
+        tokens = (each for each in self.ledger.vouchers.values() if each.stream in self.open_tokens)
+        unused = (each for each in tokens if not leftovers.devices_of_token(self.ledger, each.id))
+        return succession.lapsed_documents(self.ledger, now, (*unused, *deletions))
 
     def manual_steps(self, operator: str, now: float) -> list[str]:
         """Return a remedy for each document of a lapsed operator that is never countersigned."""
@@ -78,8 +85,7 @@ class Review(Struct, frozen=True, kw_only=True):
         """Return one line with everything that a signature on the document would confirm."""
         match document:
             case Voucher():
-                names = ", ".join(leftovers.devices_of_token(self.ledger, document.id))
-                return f"join token {document.id}, used by {names}: {_settings(document)}"
+                return self._describe_token(document)
             case Node():
                 device = f"{document.name} ({document.device})"
                 is_approval = approvals.newest_approval(self.ledger, document.device) is not None
@@ -101,6 +107,16 @@ class Review(Struct, frozen=True, kw_only=True):
                 return f"deletion of {document.name}, which is still on {devices}"
             case _:
                 assert_never(document)
+
+    def _describe_token(self, token: Voucher) -> str:
+        names = ", ".join(leftovers.devices_of_token(self.ledger, token.id))
+        usage = f"used by {names}" if names else "unused"
+        line = f"join token {token.id}, {usage}: {_settings(token)}"
+        if token.stream not in self.open_tokens:
+            return line
+        left = pluralise(token.uses - len(self.ledger.uses.get(token.id, ())), "more device")
+        role = f" in place of {token.replaces}" if token.replaces else ""
+        return f"{line}; admits {left}{role} until {tables.format_time(token.closes_at)}"
 
 
 def _describe_settings(document: SettingsDocument) -> str:
@@ -137,7 +153,8 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
     ledger.trust = fleet.trusted_keys
     reported = ((e.name, e.held.items()) for e in fleet.snapshot.nodes() if e.state != "revoked")
     missed = succession.missed_deletions(ledger, reported, fleet.now())
-    return Review(ledger=ledger, verdicts=verdicts, missed_deletions=missed)
+    tokens = frozenset(each.stream for each in succession.adoptable_tokens(ledger, fleet.now()))
+    return Review(ledger=ledger, verdicts=verdicts, missed_deletions=missed, open_tokens=tokens)
 
 
 def complete_review(fleet: Fleet) -> Review:
@@ -176,10 +193,25 @@ def sign_again(
     )
     fleet.submit(*(replace(e, version=next_version(e.stream), issued_at=now) for e in versioned))
     # Tokens go last, because they make the hub resend everything that devices had rejected.
-    tokens = (review.verdicts[e.stream].envelope for e in confirmed if isinstance(e, Voucher))
-    signer = fleet.operator_key.signer
-    results = fleet.hub.submit_signed_documents(succession.countersign(e, signer) for e in tokens)
-    if any(each.result != "accepted" for each in results):
+    _sign_tokens(fleet, review, [each for each in confirmed if isinstance(each, Voucher)])
+
+
+def _sign_tokens(fleet: Fleet, review: Review, tokens: Sequence[Voucher]) -> None:
+    def submit(chosen: list[Voucher], sign: Callable[[bytes, Signer], bytes]) -> list[Voucher]:
+        """Return the tokens that the hub did not store."""
+        signer = fleet.operator_key.signer
+        signed = [sign(review.verdicts[each.stream].envelope, signer) for each in chosen]
+        results = fleet.hub.submit_signed_documents(signed)
+        stored = {each.stream for each in results if each.result == "accepted"}
+        return [each for each in chosen if each.stream not in stored]
+
+    closed = [each for each in tokens if each.stream not in review.open_tokens]
+    for token in submit([e for e in tokens if e not in closed], succession.adopt_token):
+        problem = f"join token {token.id} admits no more devices, because edge-hub is too old"
+        fleet.ui.print_message(f"warning: {problem}")
+        if leftovers.devices_of_token(review.ledger, token.id):
+            closed.append(token)
+    if submit(closed, succession.countersign):
         advice = "upgrade edge-hub if it is older than 0.3.0, and run the command again"
         raise ConfigError(f"the hub did not store a countersigned join token; {advice}")
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from edge import documents, envelope, secret_values, trust
+from edge import documents, envelope, trust
 from edge.documents import (
     Control,
     Deployment,
@@ -22,7 +22,6 @@ from edge.documents import (
 )
 from edge.documents.base import SettingsDocument
 from edge.errors import WireError
-from edge.registry.access import LOGIN_SECRET_PREFIX
 from edge.text_utils import without_advice
 from edge.trust import Accepted, Ledger, Refused, authority, operator_rules
 from edge.trust.succession import CountersignedDocument
@@ -40,7 +39,6 @@ EXPECTED_REJECTIONS = frozenset(
 """The (document kind, reason) pairs that cause no warning."""
 REMEDY_BY_KIND = {
     "deployment": "an operator must deploy it again with `edgectl deploy FILE`",
-    "secret": "run `{set_command}`",
     "integration": "enable or disable it with `edgectl integrations`",
     "upgrade": "replace it with `edgectl upgrade`",
     "revocation": "the next `edgectl token revoke` or `edgectl node revoke` signs it again",
@@ -149,13 +147,9 @@ def explain_rejection(rejection: Rejection) -> str:
 
 def format_remedy(document: Document, operator: str) -> str:
     """Return how to replace a document that a removed or expired operator signed."""
-    if isinstance(document, CountersignedDocument):
+    if isinstance(document, CountersignedDocument | Secret):
         return f"run `edgectl operator countersign {operator}`"
-    name = getattr(document, "name", "")
-    if isinstance(document, Secret) and name.startswith(LOGIN_SECRET_PREFIX):
-        return "if it is still needed, repeat `edgectl registry login` or `mirror`"
-    remedy = REMEDY_BY_KIND[documents.kind_of(type(document))]
-    return remedy.format(name=name, set_command=secret_values.set_command(name))
+    return REMEDY_BY_KIND[documents.kind_of(type(document))]
 
 
 def format_title(document: Document | None) -> str:

@@ -44,7 +44,9 @@ class SignatureCache:
             self._opened = _open_in_parallel([e for e in batch if _hash(e) not in self._digests])
             yield from batch
 
-    def verify(self, data: bytes, ledger: Ledger, now: float, *, is_held: bool = False) -> Verdict:
+    def verify(
+        self, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
+    ) -> Verdict:
         """Return the same verdict as `edge.trust.judge`."""
         key = _hash(data)
         if key not in self._digests:

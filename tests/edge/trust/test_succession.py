@@ -12,7 +12,7 @@ REMOVAL = a.signed(a.trusted(2, operators=(a.operator("next"),)))
 def test_every_kind_has_a_remedy_that_matches_what_is_countersigned():
     for shape in operator_rules.RULES:
         has_remedy = documents.kind_of(shape) in rejections.REMEDY_BY_KIND
-        assert has_remedy != issubclass(shape, succession.CountersignedDocument)
+        assert has_remedy != issubclass(shape, succession.CountersignedDocument | documents.Secret)
 
 
 def test_every_countersigned_kind_is_fetched_and_found():

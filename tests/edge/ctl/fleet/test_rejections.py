@@ -42,7 +42,7 @@ def warnings(ledger, *envelopes):
     ("document", "name", "remedy"),
     [
         (a.deployment("till"), "till", "edgectl deploy"),
-        (SECRET, "web/pw", "secret set web/pw"),
+        (SECRET, "web/pw", "countersign gone"),
         (a.control(target=2), "web", "edgectl operator countersign"),
         (a.node(N1), "n1", "countersign gone"),
         (a.voters(N1, site="north"), "north", "countersign gone"),

@@ -1,0 +1,163 @@
+"""Lists the devices, join tokens and secrets of a lapsed operator, and signs them on confirmation.
+
+The hub is asked once. Only the documents of that answer are signed, so it cannot add any later.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import trust
+from edge.ctl.fleet import countersigning
+from edge.ctl.fleet.countersigning import Review
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.secrets import sharing
+from edge.ctl.secrets.inventory import StoredValue
+from edge.ctl.secrets.sharing import DecryptionKey
+from edge.errors import ConfigError, TrustError
+from edge.text_utils import pluralise
+from edge.trust import authority
+from edge.trust.succession import CountersignedDocument
+
+QUESTION = "Sign these? Approved devices can receive secrets."
+
+
+class Takeover(Struct, frozen=True, kw_only=True):
+    """The documents of one operator that need another signature."""
+
+    operator: str
+    review: Review
+    documents: Sequence[CountersignedDocument]
+    values: Sequence[StoredValue]
+    """The secrets and registry logins, with only the copies to sign."""
+
+    @property
+    def count(self) -> int:
+        return len(self.documents) + len(self.values)
+
+    def lines(self) -> Iterator[str]:
+        """Yield the list that the user confirms."""
+        yield f"new devices and operators reject what {self.operator} signed:"
+        for document in self.documents:
+            yield f"  {self.review.describe(document)}"
+        members = self.review.ledger.members
+        for value in self.values:
+            scope = f"scope {value.scope}" if value.scope else "fleet-wide"
+            devices = sorted(members[e].member.name for e in value.copies if e in members)
+            holders = f", for {', '.join(devices)}" if devices else ""
+            yield f"  {value.title}: version {value.version}, {scope}{holders}"
+        if any(each.stream in self.review.open_tokens for each in self.documents):
+            yield "If these join files may be in the wrong hands, add --close-tokens."
+
+
+def prepare(fleet: Fleet, operator: str, *, close_tokens: bool = False) -> Takeover:
+    """Fetch what an operator's lapsed keys signed."""
+    review, stored = _fetch(fleet)
+    if close_tokens:
+        review = replace(review, open_tokens=frozenset())
+    values = []
+    for value in stored:
+        copies = {k: e for k, e in value.copies.items() if e.is_lapsed and e.operator == operator}
+        if copies and not _is_rewrapped(fleet, value):
+            values.append(replace(value, copies=copies))
+    documents = review.lapsed_documents(fleet.now()).get(operator, ())
+    return Takeover(operator=operator, review=review, documents=documents, values=values)
+
+
+def _fetch(fleet: Fleet) -> tuple[Review, list[StoredValue]]:
+    review = countersigning.fetch_for_review(fleet, countersigning.ALL_PREFIXES)
+    return review, sharing.fetch_values(fleet, review.ledger if review.verdicts else None)
+
+
+def _is_rewrapped(fleet: Fleet, value: StoredValue) -> bool:
+    """Return whether the signer passed off another secret's or scope's ciphertext as this value."""
+    try:
+        if own := value.copy_for(fleet.operator_public_key):
+            trust.open_secret(own.document, fleet.operator_key.opener, fleet.ledger, own.authors)
+    except TrustError as error:
+        fleet.ui.print_message(f"warning: {value.title} must be set again: {error}")
+        return error.reason == "re-wrapped"
+    return False
+
+
+def lapsed_operators(fleet: Fleet) -> list[str]:
+    """Return the names of the operators who have left something to take over."""
+    return _lapsed_operators(*_fetch(fleet), fleet.now())
+
+
+def _lapsed_operators(review: Review, values: Sequence[StoredValue], now: float) -> list[str]:
+    signers = (name for value in values for name in value.lapsed_operators)
+    return sorted({*signers, *review.lapsed_documents(now)})
+
+
+def require_permission(fleet: Fleet) -> None:
+    """Raise unless this machine has the key of an operator without a scope."""
+    fleet.require_full_operator()
+    if fleet.local_operator.scope.name:
+        raise CommandExit(ExitCode.NOT_ALLOWED, "only a fleet-wide operator may countersign")
+
+
+def take_over(
+    fleet: Fleet,
+    operator: str,
+    *,
+    is_yes: bool,
+    close_tokens: bool = False,
+    key: DecryptionKey | None = None,
+) -> None:
+    """List what an operator's lapsed keys signed, and `complete` it; raise unless confirmed."""
+    takeover = prepare(fleet, operator, close_tokens=close_tokens)
+    if not takeover.count:
+        fleet.ui.print_message(f"nothing of {operator} needs a countersignature")
+    elif not confirm(fleet, takeover, is_yes=is_yes):
+        if fleet.ui.is_interactive():
+            raise CommandExit(ExitCode.INTERRUPTED, "nothing was signed")
+        raise ConfigError("nothing was signed; check the list, and add --yes")
+    complete(fleet, takeover, key)
+
+
+def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
+    """Print the list, and return whether the user accepts it."""
+    for line in takeover.lines():
+        fleet.ui.print_message(line)
+    return is_yes or (fleet.ui.is_interactive() and fleet.ui.confirm(QUESTION))
+
+
+def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> None:
+    """Sign a confirmed list, share the secrets, and report what is left. It is safe to repeat."""
+    name = takeover.operator
+    if takeover.count:
+        _sign(fleet, takeover)
+    review, values = _fetch(fleet)
+    sharing.share_secrets(fleet, key, values=values)
+    for step in review.manual_steps(name, fleet.now()):
+        fleet.ui.print_message(f"warning: {name} also signed {step}")
+    # Another operator's unused tokens may have been left closed on purpose.
+    for other in _lapsed_operators(replace(review, open_tokens=frozenset()), values, fleet.now()):
+        if other != name:
+            fleet.ui.print_message(f"warning: also run `edgectl operator countersign {other}`")
+
+
+def _sign(fleet: Fleet, takeover: Takeover) -> None:
+    review = takeover.review
+    name = takeover.operator
+    # First, or new machines would recognise the revoked devices of these tokens too.
+    if takeover.documents and authority.lapsed_signers(review.ledger, "revocation", fleet.now()):
+        fleet.snapshot.documents("revocation", warn=False)
+        fleet.submit(build_next_revocation_list(fleet))
+    countersigning.sign_again(fleet, review, name, takeover.documents)
+    # The same content keeps its digest and version, so no container restarts.
+    copies = (copy.document for value in takeover.values for copy in value.copies.values())
+    results = fleet.hub.submit_signed_documents(map(fleet.sign, copies))
+    fleet.snapshot.refresh()
+    if any(each.result != "accepted" for each in results):
+        advice = "upgrade edge-hub, and run the command again"
+        fleet.ui.print_message(f"warning: the hub did not store the signed secrets; {advice}")
+        return
+    fleet.ui.print_message(f"signed {pluralise(takeover.count, 'document')}")
+    if takeover.values:
+        advice = "if that is a risk, replace them with `edgectl secret set`"
+        fleet.ui.print_message(f"{name} may still know the values of secrets; {advice}")

@@ -1,0 +1,140 @@
+"""Encrypts the stored secrets and registry logins for the operators who lack a copy.
+
+A value keeps its version, so no device notices. What a lapsed key signed is never used here: see
+`edge.ctl.actions.takeover`.
+"""
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import secret_values, trust
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
+from edge.ctl.secrets import inventory, sealed, targets
+from edge.ctl.secrets.inventory import SecretCopy, StoredValue
+from edge.ctl.secrets.sealed import PlainSecret
+from edge.documents import Operator, Secret, Trust, codec
+from edge.errors import TrustError
+from edge.registry import access
+from edge.sealing import Opener
+from edge.trust import Ledger, recovery
+
+
+class DecryptionKey(Struct, frozen=True, kw_only=True):
+    """The private encryption key of a listed operator, such as the recovery file's."""
+
+    public: str
+    """The operator's public signing key, to which the copies are addressed."""
+    opener: Opener
+
+
+def fetch_values(fleet: Fleet, ledger: Ledger | None = None, prefix: str = "") -> list[StoredValue]:
+    """Return the values of this operator's scope, without adding them to the trust store."""
+    ledger = ledger or fleet.snapshot.documents(*ENROLMENT_PREFIXES, "deployment/", warn=False)
+    signatures = fleet.store.signatures
+    listing = signatures.check_ahead(fleet.hub.list_signed_documents(f"secret/{prefix}"))
+    verdicts = (signatures.verify(data, ledger, None) for data in listing)
+    lists = (e for e in map(codec.parse_unverified, fleet.store.chain) if isinstance(e, Trust))
+    history = {(e.key, e.scope.name): e for key_list in lists for e in key_list.operators}
+    values = inventory.newest_values(verdicts, ledger, history.values(), fleet.now())
+    scope = fleet.local_operator.scope.name
+    return [each for each in values if scope in {"", each.scope}]
+
+
+def share_secrets(
+    fleet: Fleet,
+    key: DecryptionKey | None = None,
+    *,
+    operators: Iterable[Operator] | None = None,
+    values: Iterable[StoredValue] | None = None,
+) -> list[str]:
+    """Give each operator the values of their scope; return the names of those that one still lacks.
+
+    The defaults are all current operators and all values. ``key`` decrypts the values that this
+    operator has no copy of. It is safe to repeat after a failure.
+    """
+    values = fetch_values(fleet) if values is None else values
+    key_list = fleet.trusted_keys
+    if operators is not None:
+        key_list = replace(key_list, operators=tuple(operators))
+    documents: list[Secret] = []
+    outcomes: dict[str, list[StoredValue]] = {}
+    unshared = []
+    for value in values:
+        readers = trust.readers(key_list, value.scope, fleet.now())
+        lacking = [each for each in readers if not _valid_copy(value, each.key)]
+        if not lacking:
+            continue
+        names = ", ".join(each.name for each in lacking)
+        try:
+            copies = _encrypt(fleet, value, lacking, key)
+        except TrustError:
+            copies = ()
+        documents += copies
+        outcome = f"encrypted for {names}"
+        if len(copies) < len(lacking):
+            unshared.append(value.name)
+            outcome = f"warning: not available to {names} ({format_remedy(fleet, value)})"
+        outcomes.setdefault(outcome, []).append(value)
+    if documents:
+        fleet.submit(*documents)
+    for outcome, affected in outcomes.items():
+        fleet.ui.print_message(f"{outcome}: {format_titles(affected)}")
+    return unshared
+
+
+def _valid_copy(value: StoredValue, operator_key: str) -> SecretCopy | None:
+    copy = value.copy_for(operator_key)
+    return copy if copy and not copy.is_lapsed else None
+
+
+def _encrypt(
+    fleet: Fleet, value: StoredValue, operators: Iterable[Operator], key: DecryptionKey | None
+) -> tuple[Secret, ...]:
+    """Return new copies, except for recipients whose copy of this version would conflict."""
+    if source := _valid_copy(value, fleet.operator_public_key):
+        opener = fleet.operator_key.opener
+    elif key and (source := _valid_copy(value, key.public)):
+        opener = key.opener
+    else:
+        return ()
+    plain = PlainSecret(
+        fleet=fleet.context.fleet,
+        name=value.name,
+        version=value.version,
+        content=trust.open_secret(source.document, opener, fleet.ledger, source.authors),
+        scope=value.scope,
+    )
+    keys = {}
+    for operator in operators:
+        recipient = sealed.OPERATOR_PREFIX + operator.key
+        seen = fleet.ledger.head(f"secret/{value.name}/{recipient}")
+        if recipient not in value.copies and not (seen and seen.counter >= (value.version,)):
+            keys[recipient] = operator.seal
+    return sealed.seal_secret(plain, keys, fleet.operator_key.signer, fleet.now())
+
+
+def format_remedy(fleet: Fleet, value: StoredValue) -> str:
+    """Return how to make a value available to all operators of its scope again."""
+    holders = [each for each in fleet.trusted_keys.operators if value.copy_for(each.key)]
+    if holders and value.lapsed_operators:
+        return f"run `edgectl operator countersign {value.lapsed_operators[0]}`"
+    if holders and not value.copy_for(fleet.operator_public_key):
+        if people := [each.name for each in holders if not recovery.is_entry_name(each.name)]:
+            return f"ask {' or '.join(people)} to run `edgectl secret sync`"
+        return "run `edgectl fleet recover` with the recovery file"
+    if access.is_login_secret_name(value.name):
+        return "repeat `edgectl registry login` or `mirror`"
+    return "replace the value with `edgectl secret set`"
+
+
+def format_titles(values: Iterable[StoredValue]) -> str:
+    """Name each secret once, however many sites or devices have a value of it."""
+    titles = {each.name: each.title for each in values}
+    groups = secret_values.group_by_secret(titles).values()
+    return ", ".join(
+        f"secret {targets.describe_values(names)}" if names[1:] else titles[names[0]]
+        for names in groups
+    )
