@@ -148,6 +148,18 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
+    def returns_to_data(self, slot: Slot, group: _Group) -> bool:
+        """Return whether an edit mounts volumes again that a single replica has left elsewhere."""
+        ask = group.ask
+        if not (ask.beside or ask.workload.volumes) or slot_kinds.is_per_device(ask.workload):
+            return False
+        if not self._is_regrouped(slot, ask) or len(_siblings(group, slot)) > 1:
+            return False
+        name = self.data.remounted_data_location(ask, slot)
+        if name is None or name not in group.slots[slot] or name == self.previous_node(slot, ask):
+            return False
+        return _needs_its_data(ask, self.nodes[name]) or not self.reason(ask, name)
+
     def _is_regrouped(self, slot: Slot, ask: Ask) -> bool:
         """Return whether co-located replicas are on several devices, or gain a named volume."""
         nodes = set()
@@ -330,6 +342,7 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
         for group in groups
         for slot, nodes in group.slots.items()
         if (name := fleet.previous_node(slot, group.ask)) and name in nodes
+        if not fleet.returns_to_data(slot, group)
         for ask in [_with_previous(fleet, group.ask, slot, name)]
     ]
     handed_over: list[tuple[Slot, NodeName, NodeName, Ask]] = []

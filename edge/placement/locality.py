@@ -6,7 +6,8 @@ wins:
 1. the device that `edgectl volumes reattach` named;
 2. for replicated volumes, the current original and then the copies (`edge.placement.replicated`);
 3. the device of a renamed workload that mounted the same volume until now;
-4. the device that the replica ran on last, or the one to which that device handed its data;
+4. the device that the replica ran on last, or the one to which that device handed its data,
+   unless the replica went there while its named volumes were not mounted;
 5. a device with a volume that this replica used earlier;
 6. a device with a volume of that name that no replica of this workload used.
 """
@@ -54,6 +55,7 @@ class VolumeIndex:
         """Index the volumes; ``workloads`` has each deployment's workload names."""
         self._nodes = nodes
         self._current = current
+        self._workloads = workloads
         self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
@@ -80,6 +82,16 @@ class VolumeIndex:
         reports = (status for node in self._nodes.values() for status in node.data or ())
         slots = (*self._current, *self._last, *self._used_by, *(e.slots[0] for e in reports))
         return {*map(deployment_of, slots), *(deployment for _, deployment in self._named)}
+
+    @cached_property
+    def _versions(self) -> dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]]:
+        """Index the volumes by deployment, name, and the number or site of their last user."""
+        versions: dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]] = {}
+        for (name, deployment), stored in self._named.items():
+            for volume in (each for each in stored if each.slot):
+                key = (deployment, volume.volume, parts_of(volume.slot)[2])
+                versions.setdefault(key, []).append((name, volume))
+        return versions
 
     def locate_replica_data(
         self,
@@ -136,6 +148,34 @@ class VolumeIndex:
     def replicated_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
         """Return the device with a replica's newest replicated data, if any reports some."""
         return next((each.node for each in self._replicated(_members(ask, slot))), None)
+
+    def volume_location(self, slot: Slot, volume: str) -> NodeName | None:
+        """Return where a replica last used a named volume, perhaps under a former name."""
+        deployment = deployment_of(slot)
+        others = {*self._workloads.get(deployment, ())} - {workload_of(slot)}
+        stored = self._versions.get((deployment, volume, parts_of(slot)[2]), ())
+        own = [(name, each) for name, each in stored if workload_of(each.slot) not in others]
+        own.sort(key=lambda each: (each[1].slot != slot, -each[1].since_term))
+        return own[0][0] if own else None
+
+    def remounted_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
+        """Return the allowed device with the unreplicated volumes that a replica's own lacks."""
+        name = self._remounted(_members(ask, slot))
+        return name if name and _is_allowed(ask, self._nodes[name]) else None
+
+    def _remounted(self, members: Members) -> NodeName | None:
+        """Find named volumes elsewhere, if the last device has at most those of the image."""
+        if _replicated_volumes(members):
+            return None
+        for slot, workload in members:
+            for last in self._last_device(slot, workload):
+                if last.is_handed_over:
+                    return None
+                stored = volumes.data_on_node(self._nodes[last.node], slot, workload)
+                if any(each.source in stored for each in workload.volumes):
+                    return None
+        mounts = sorted((slot, name) for slot, e in members for name in volumes.named_volumes(e))
+        return next(filter(None, (self.volume_location(*each) for each in mounts)), None)
 
     def find_recovery(self, ask: Ask, slot: Slot) -> replicated.Recovery | None:
         """Return how to start a replicated workload without its original."""
@@ -197,6 +237,9 @@ class VolumeIndex:
         for member, workload in members:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
+        has_run = any(member in self._current or member in self._last for member, _ in members)
+        if has_run and (remounted := self._remounted(members)):
+            yield ReplicaDataLocation(node=remounted)
         for member, workload in members:
             yield from self._last_device(member, workload)
         for member, workload in members:

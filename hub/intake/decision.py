@@ -24,7 +24,7 @@ from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
 from hub.fleet.revisions import RevisionSet
-from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
+from hub.placement import assignments, drains, offline_sites, remounts, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement
@@ -343,6 +343,7 @@ def _place(
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
     current = placement.held(before, snapshot.holders)
+    current |= remounts.awaiting_volumes(targets, state.assignments.values(), current)
     former = assignments.unassigned_replicas_by_device(state.slot_owners, current)
     views = [
         devices.to_scheduler_node(

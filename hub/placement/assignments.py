@@ -31,7 +31,7 @@ from edge.placement.ports import any_conflict
 from edge.placement.renames import outline_revision
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, kept_revisions, moves, offline_sites, successors
+from hub.placement import colocation, kept_revisions, moves, offline_sites, remounts, successors
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.fenced_moves import find_fenced_replicas
 from hub.placement.inputs import (
@@ -249,12 +249,11 @@ def _may_leave(
         return True
     if moves.is_move_back_to_data_requested(spec, place, desired.places.get(slot)):
         return True
-    if not moves.may_replica_leave_device(spec, place, node, is_staged=is_staged):
-        return False
-    if slot in desired.places:
-        return True
     old_spec = outgoing_spec(desired, slot, place.version)
-    return moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
+    has_cause = moves.may_replica_leave_device(spec, place, node, is_staged=is_staged)
+    if slot in desired.places:
+        return has_cause or remounts.mounts_other_volumes(old_spec, spec, place)
+    return has_cause and moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
 def _hold_for_rollout(

@@ -22,7 +22,7 @@ from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
-from hub.placement import assignments, kept_revisions, moves
+from hub.placement import assignments, kept_revisions, moves, remounts
 from hub.placement.inputs import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
@@ -116,12 +116,14 @@ def collect_rollout_replicas(
     pinned: dict[Slot, int] = {}
     leaving: dict[str, dict[Slot, moves.WorkloadSpec]] = {}
     wave_of = finder(newest.name, spec.rollout)
+    awaiting_data = set(_awaiting_data(spec, snapshot))
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
         workload = moves.find_replica_spec(deployments, slot)
         if status is None:
             continue
-        if workload is not None and moves.workload_matches_device(workload, status):
+        is_allowed = workload is not None and moves.workload_matches_device(workload, status)
+        if is_allowed and slot not in awaiting_data:
             units.append(_unit(spec, snapshot, slot, status, wave_of(node, status.site)))
         else:
             place = _source(snapshot, slot, node)[1]
@@ -155,6 +157,16 @@ def collect_rollout_replicas(
     )
     scope = with_moved_canaries(scope, newest, snapshot.statuses)
     return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
+
+
+def _awaiting_data(spec: RolloutSpec, snapshot: FleetSnapshot) -> Iterator[Slot]:
+    """Yield the replicas whose update needs volumes on another device, which is unavailable."""
+    for slot in (each.slot for each in snapshot.unplaced if each.waits_for):
+        new = moves.find_replica_spec({spec.newest.name: spec.newest}, slot)
+        for place in snapshot.previous_places.get(slot, {}).values():
+            old = replica_spec(slot, place.version, spec.superseded, spec.previous)
+            if remounts.mounts_other_volumes(old, new, place):
+                yield slot
 
 
 def is_replica_failing(status: ReplicaStatus) -> bool:

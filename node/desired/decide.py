@@ -59,6 +59,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """As in `ReplicaOwnership`."""
     stored: frozenset[str] = frozenset()
     """The replicas for whose replicated or moving data this device has any role."""
+    dormant: frozenset[str] = frozenset()
+    """The deployments with formerly replicated data here, which an update may mount again."""
 
 
 class FailoverDecision(Struct, frozen=True, kw_only=True):

@@ -59,6 +59,7 @@ def limit_replicas(
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         writers={slot: revision for each in in_use for slot, revision in _writers(each).items()},
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
+        dormant=frozenset(e.inputs.unit.deployment for e in decided if e.inputs.is_detached),
     )
 
 

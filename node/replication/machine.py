@@ -211,7 +211,9 @@ class UnitMachine(Struct, kw_only=True):
         state = self.state
         if record and record.role != "copy":
             return "has a version of the data that it has not given up yet"
-        if inputs.local.is_running:
+        # The container of a revision without the volumes runs on while its update waits for them.
+        lacks_volumes = bool(inputs.unit.volumes) and inputs.local.has_volumes is False
+        if inputs.local.is_running and not (lacks_volumes and self.decision.is_waiting):
             return "runs the replicas with data of its own"
         if record is None:
             return standby.accept_sync(None, sender, offer)

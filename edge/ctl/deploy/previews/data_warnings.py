@@ -29,6 +29,7 @@ def add_data_warnings(
         *missing_data_warnings(inputs, plan.changes),
         *_removed(inputs, plan.changes),
         *_unmounted(inputs),
+        *_remounted(inputs, plan.changes),
         *_nested(inputs),
         *_unsealed(inputs),
         *_split(inputs.after, plan.changes),
@@ -160,6 +161,28 @@ def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     for problem, names in names_by_reason(problems).items():
         kept = "that volume is kept on the device (see `edgectl volumes`)"
         yield f"{join_truncated(names)}: {problem}; {kept}"
+
+
+def _remounted(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn if a replica mounts a volume again, but cannot return to the device that has it."""
+    workloads = inputs.new_workloads
+    added = {
+        name: volumes.named_volumes(new) - volumes.named_volumes(old)
+        for name, old in inputs.old_workloads.items()
+        if (new := workloads.get(name))
+        and not replicated_data.replicating_workload(inputs.after, new)
+    }
+    if not any(added.values()):
+        return
+    index = locality.VolumeIndex(inputs.nodes, {}, {inputs.after.name: workloads})
+    for change in (each for each in changes if each.node and each.node == each.before):
+        for volume in sorted(added.get(change.workload, ())):
+            name = index.volume_location(change.slot, volume)
+            if name and name != change.node:
+                yield (
+                    f"{replica_of(change.slot)} stays on {change.node}, away from the data that it"
+                    f" left in volume {inputs.after.name}/{volume}@{name}"
+                )
 
 
 def _nested(inputs: ImpactInput) -> Iterator[str]:

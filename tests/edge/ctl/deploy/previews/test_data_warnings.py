@@ -14,6 +14,7 @@ from tests.support.stateful import backup, database
 
 DB = "notes/db.1"
 NAMED = VolumeStatus(deployment="notes", volume="data", slot=DB)
+LOGS = VolumeStatus(deployment="notes", volume="logs", slot=DB)
 FROM_IMAGE = VolumeStatus(deployment="notes", volume="db-1", slot=DB, from_image=True)
 
 
@@ -64,6 +65,20 @@ def test_an_image_volume_needs_an_explicit_failover_too():
     paths = {"db": ("/var/lib/db",)}
     (warning,) = warnings(service, default_failover={"db"}, image_volumes=paths)
     assert "/var/lib/db" in warning
+
+
+@pytest.mark.parametrize(("own", "node"), [(FROM_IMAGE, "n1"), (LOGS, "n2")])
+def test_remounted_volume_gets_its_replica_back_or_a_warning(own, node):
+    logs = (Volume(source="logs", target="/logs"),) if own is LOGS else ()
+    old = builders.deployment("notes", workloads=(database(volumes=logs),))
+    new = builders.deployment("notes", 2, workloads=(database(volumes=logs + database().volumes),))
+    nodes = {"n1": fleet(NAMED)[0], "n2": NodeView(name="n2", site="home", volumes=(own,))}
+    placed = placement.assign([new], nodes.values(), placement.held([old], {DB: "n2"}))
+    assert placed.places == {DB: node}
+    planned = plan.make_deploy_plan(old, new, placed, {DB: "n2"})
+    inputs = ImpactInput(before=old, after=new, nodes=nodes)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    assert ("notes/data@n1" in text) == (node == "n2")
 
 
 def test_a_job_that_follows_its_service_needs_no_failover():

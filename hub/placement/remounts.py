@@ -1,0 +1,50 @@
+"""Lets a rollout return a replica to unreplicated volumes that a new revision mounts again.
+
+The scheduler moves a replica that gains such volumes (`edge.placement.locality`). It compares with
+its last decision, but a rollout may reach the replica many decisions later.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.documents import Assignment
+from edge.model import ReplicaPlace
+from edge.names import Slot
+from edge.placement import Held, colocation, data_moves, volumes
+from hub.placement import moves
+from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
+
+
+def mounts_other_volumes(
+    old: WorkloadSpec | None, new: WorkloadSpec | None, place: ReplicaPlace
+) -> bool:
+    """Return whether an update has only new, unreplicated volumes, which may exist elsewhere."""
+    if old is None or new is None or new[0].version <= place.version:
+        return False
+    before = volumes.all_named_volumes(colocation.colocated_workloads(*old))
+    after = volumes.all_named_volumes(colocation.colocated_workloads(*new))
+    return bool(after) and after.isdisjoint(before) and not data_moves.replication_settings(*new)
+
+
+def awaiting_volumes(
+    targets: DeploymentsToSchedule, last: Iterable[Assignment], current: Mapping[Slot, Held]
+) -> dict[Slot, Held]:
+    """Return the replicas that await such an update, with the mounts that they still have."""
+    gaining = {
+        old.name
+        for old in (*targets.previous.values(), *targets.superseded.values())
+        if (new := targets.deployments.get(old.name))
+        if volumes.all_named_volumes(new.workloads) - volumes.all_named_volumes(old.workloads)
+    }
+    if not gaining:
+        return {}
+    awaiting = {}
+    for place in (e for each in last for e in each.replicas if e.deployment in gaining):
+        slot = Slot(place.slot)
+        old = targets.spec_for_replica(slot, place.version)
+        new = moves.find_replica_spec(targets.deployments, slot)
+        if old and slot in current and mounts_other_volumes(old, new, place):
+            workload = replace(current[slot].workload, volumes=old[1].volumes)
+            awaiting[slot] = replace(current[slot], workload=workload)
+    return awaiting

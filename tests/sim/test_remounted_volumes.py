@@ -1,0 +1,52 @@
+"""A replica fails over while its volume is not mounted, and a later revision mounts it again."""
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim.combined import scenario
+from tests.sim.combined.script import Fault, Script, Step, Wait
+from tests.sim.enumeration.transitions import DATA, OLD, PINNED, ROLLING, VOLUME, deploy
+
+pytestmark = pytest.mark.long
+REMOUNTED_AT = 45.0
+
+
+def remount(settings: dict, rollout: dict, outage: float, devices: int = 3) -> Script:
+    """The original is on n1, which loses power 15 seconds before the last deploy."""
+    steps: tuple[Step, ...] = (
+        deploy(db=OLD | DATA),
+        replace(deploy(db=OLD), at=22.0),
+        Fault(at=30.0, kind="kill", node="n1", seconds=outage),
+        replace(deploy(rollout, db=OLD | VOLUME | settings), at=REMOUNTED_AT),
+        Wait(at=85.0),
+    )
+    return Script(seed=1, sites={"a": devices}, roles={}, steps=steps)
+
+
+def assert_only_original_is_used(run: scenario.CombinedRun) -> None:
+    containers = run.simulation.container_runs
+    assert {each.node for each in containers if each.version == 2} > {"n1"}
+    assert {each.node for each in containers if each.version == 3} == {"n1"}
+    assert [each.version for each in containers if each.is_running] == [3]
+
+
+@pytest.mark.parametrize("rollout", [{}, ROLLING], ids=["at-once", "rolling"])
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_replica_returns_to_its_data(failover: str, rollout: dict) -> None:
+    with scenario.started(remount({"failover": failover}, rollout, outage=5.0)) as run:
+        assert_only_original_is_used(run)
+
+
+@pytest.mark.parametrize("rollout", [{}, ROLLING], ids=["at-once", "rolling"])
+def test_replica_without_failover_waits_for_its_data(rollout: dict) -> None:
+    with scenario.started(remount(PINNED, rollout, outage=30.0, devices=2)) as run:
+        assert_only_original_is_used(run)
+
+
+@pytest.mark.parametrize(("settings", "outage"), [({}, 30.0), (DATA, 5.0)])
+def test_standby_gets_the_data_when_the_original_returns(settings: dict, outage: float) -> None:
+    with scenario.started(remount(settings, ROLLING, outage, devices=2)) as run:
+        simulation = run.simulation
+        rows = simulation.nodes["n2"].storage.volumes["shop", "data"].files.rows
+        assert set(rows) == set(range(len(simulation.oracle.writes)))
+        assert [each.version for each in simulation.container_runs if each.is_running] == [3]
