@@ -47,6 +47,10 @@ class Gap:
     def without_causes(self) -> "Gap":
         return replace(self, causes=frozenset())
 
+    def with_causes_of(self, other: "Gap") -> "Gap":
+        related = self.related | other.related
+        return replace(self, causes=self.causes | other.causes, related=related)
+
     def with_halt(self) -> "Gap":
         return replace(self, causes=self.causes | {Cause.ROLLOUT_HALTED}) if self.causes else self
 
@@ -79,11 +83,11 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if _must_roll_back(facts, newest, fallback):
         return [halted, *_revision_gaps(facts, fallback)]
     # Wherever a rollout halts, the replicas of both revisions must run one of them.
-    old = {each.subject: each.causes for each in _revision_gaps(facts, fallback)}
+    old = {each.subject: each for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
     common -= set(_left_at_earlier_revision(facts, newest, fallback))
-    down = (replace(e, causes=e.causes | old[e.subject]) for e in gaps if e.subject in common)
+    down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in common)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
