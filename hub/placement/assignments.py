@@ -12,14 +12,13 @@
   ``available`` replica during the hand-over (`hub.placement.moves`), and those that its neighbours
   will take over themselves (`hub.placement.drains`).
 - An at-most-once (``strict``) replica is unassigned while it moves between devices
-  (`hub.placement.fencing`), and is never assigned beside its successor.
+  (`hub.placement.fenced_moves`), and is never assigned beside its successor.
 - An assignment that equals the last signed one is not signed again.
 """
 
 from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
-import msgspec
 from msgspec import Struct, field
 
 from edge.documents import Assignment, Deployment, schemas
@@ -28,12 +27,18 @@ from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
-from edge.placement.renames import outline_revision
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, kept_revisions, moves, offline_sites, remounts, successors
+from hub.placement import (
+    colocation,
+    fenced_moves,
+    job_runs,
+    kept_revisions,
+    moves,
+    offline_sites,
+    remounts,
+)
 from hub.placement.colocation import TakenOverReplicas
-from hub.placement.fenced_moves import find_fenced_replicas
 from hub.placement.inputs import (
     CurrentPlacement,
     DesiredPlacement,
@@ -82,39 +87,32 @@ def compute_assignment_changes(
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
     places = _drop_renamed(desired, places)
-    places = _drop_predecessors(desired, current, previous, places)
-    to_fence = {
-        s: node for s, node in places.items() if not _follows_data(desired, current, s, node)
-    }
-    waiting, lease_ends = find_fenced_replicas(desired, current, previous, known_owners, to_fence)
-    places = {slot: node for slot, node in places.items() if slot not in waiting}
+    fenced = fenced_moves.fence_replicas(desired, current, previous, known_owners, places)
+    places = fenced.places
     owners = _new_owners(places, known_owners, current.reported_terms)
     for slot in _replicas_away_from_data(desired, current, owners):
         owners[slot] = ReplicaOwner(node=owners[slot].node, term=2)
     lingering = _kept_during_drain(desired, current, previous, places)
     contents = {
-        node: [_with_finished_runs(each, desired, current, previous, node) for each in replicas]
+        node: [job_runs.with_finished_run(e, desired, current, previous, node) for e in replicas]
         for node, replicas in _replicas_by_node(desired, places, owners).items()
     }
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
-    finished_runs = {
-        slot: ended
-        for slot in {*waiting, *current.finished_runs} - places.keys()
-        if target_spec(desired, slot) and (ended := _last_finished_run(current, previous, slot))
-    }
+    unassigned = {*fenced.waiting, *current.finished_runs} - places.keys()
+    finished_runs = job_runs.finished_runs(desired, current, previous, unassigned)
     return AssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
         slot_owners=new,
         taken_over=taken_over,
-        waiting=waiting,
-        lease_ends={slot: at for slot, at in lease_ends.items() if slot in waiting},
-        in_transit=frozenset(e for e in waiting if e in previous or e in current.in_transit),
-        wake_at=min((at for at in lease_ends.values() if at > current.now), default=None),
+        waiting=fenced.waiting,
+        lease_ends=fenced.lease_ends,
+        in_transit=fenced.in_transit,
+        wake_at=fenced.wake_at,
         deferred=deferred,
         finished_runs=None if finished_runs == current.finished_runs else finished_runs,
-        is_handing_over=bool(lingering or current.handed_over or waiting),
+        is_handing_over=bool(lingering or current.handed_over or fenced.waiting),
     )
 
 
@@ -356,21 +354,6 @@ def _new_owners(
     return owners
 
 
-def _follows_data(
-    desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, node: NodeName
-) -> bool:
-    """Return whether a replica in a rollout has stopped, and its data was handed to ``node``.
-
-    It moves at once, because an unassigned replica has no revision to keep.
-    """
-    owner = current.slot_owners.get(slot) if slot in desired.versions else None
-    if owner is None or owner.node == node:
-        return False
-    holder = current.statuses.get(owner.node)
-    plan = current.plans.get(current.statuses[node].site)
-    return bool(holder and node == kept_revisions.handover_target(slot, owner.term, holder, plan))
-
-
 def _replicas_away_from_data(
     desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
 ) -> list[Slot]:
@@ -401,33 +384,6 @@ def _replicas_away_from_data(
     return away
 
 
-def _drop_predecessors(
-    desired: DesiredPlacement,
-    current: CurrentPlacement,
-    previous: PreviousPlacements,
-    places: dict[Slot, NodeName],
-) -> dict[Slot, NodeName]:
-    """Remove the ``strict`` replicas that a rollout would keep beside their successors."""
-    if not desired.previous:
-        return places
-    replaced = successors.replaced_replicas(
-        successors.PlacedReplica(
-            slot=slot,
-            site=current.statuses[node].site,
-            outline=outline_revision(*spec),
-            priority=(
-                spec[0].version == desired.deployments[spec[0].name].version,
-                slot in previous,
-                spec[0].version,
-            ),
-        )
-        for slot, node in places.items()
-        if "@" not in slot and deployment_of(slot) in desired.previous
-        if (spec := target_spec(desired, slot)) and spec[1].failover == "strict"
-    )
-    return {slot: node for slot, node in places.items() if slot not in replaced}
-
-
 def _replicas_by_node(
     desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: ReplicaOwners
 ) -> dict[NodeName, list[ReplicaPlace]]:
@@ -445,37 +401,6 @@ def _replicas_by_node(
         )
         contents.setdefault(node, []).append(place)
     return contents
-
-
-def _with_finished_runs(
-    place: ReplicaPlace,
-    desired: DesiredPlacement,
-    current: CurrentPlacement,
-    previous: PreviousPlacements,
-    node: NodeName,
-) -> ReplicaPlace:
-    """Add the last finished run to a job's assignment, so that a new device does not repeat it.
-
-    A device that has the job already keeps its value. Otherwise every run would need a new
-    assignment.
-    """
-    spec = target_spec(desired, Slot(place.slot))
-    if spec is None or spec[1].run is None:
-        return place
-    nodes = previous.get(Slot(place.slot), {})
-    if node in nodes:
-        return msgspec.structs.replace(place, ended=nodes[node].ended)
-    ended = _last_finished_run(current, previous, Slot(place.slot))
-    return msgspec.structs.replace(place, ended=ended)
-
-
-def _last_finished_run(current: CurrentPlacement, previous: PreviousPlacements, slot: Slot) -> int:
-    nodes = previous.get(slot, {})
-    holders = (current.statuses[each] for each in nodes if each in current.statuses)
-    replicas = (status for holder in holders for status in holder.replicas)
-    reported = [status.ended for status in replicas if status.slot == slot and status.ended]
-    ended = reported or [place.ended for place in nodes.values()]  # it may leave before a report
-    return max([current.finished_runs.get(slot, 0), *ended])
 
 
 def _kept_during_drain(

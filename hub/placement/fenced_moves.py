@@ -2,10 +2,13 @@
 
 from collections.abc import Mapping
 
+from msgspec import Struct
+
 from edge.names import NodeName, Slot, deployment_of, parts_of
+from edge.placement.renames import outline_revision
 from edge.placement.replica_revisions import replica_spec
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, fencing, moves, successors
+from hub.placement import colocation, fencing, kept_revisions, moves, successors
 from hub.placement.inputs import (
     CurrentPlacement,
     DesiredPlacement,
@@ -15,7 +18,81 @@ from hub.placement.inputs import (
 )
 
 
-def find_fenced_replicas(
+class FencedPlacement(Struct, frozen=True, kw_only=True):
+    """The replicas that may be assigned now. The other fields are those of `AssignmentChanges`."""
+
+    places: dict[Slot, NodeName]
+    waiting: Mapping[Slot, tuple[NodeName, str]]
+    lease_ends: Mapping[Slot, float]
+    in_transit: frozenset[Slot]
+    wake_at: float | None
+
+
+def fence_replicas(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    owners: ReplicaOwners,
+    places: dict[Slot, NodeName],
+) -> FencedPlacement:
+    """Remove the replicas that could run beside their old copy, predecessor or successor."""
+    places = _drop_predecessors(desired, current, previous, places)
+    to_fence = {
+        s: node for s, node in places.items() if not _follows_data(desired, current, s, node)
+    }
+    waiting, lease_ends = _find_waiting(desired, current, previous, owners, to_fence)
+    return FencedPlacement(
+        places={slot: node for slot, node in places.items() if slot not in waiting},
+        waiting=waiting,
+        lease_ends={slot: at for slot, at in lease_ends.items() if slot in waiting},
+        in_transit=frozenset(e for e in waiting if e in previous or e in current.in_transit),
+        wake_at=min((at for at in lease_ends.values() if at > current.now), default=None),
+    )
+
+
+def _drop_predecessors(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    places: dict[Slot, NodeName],
+) -> dict[Slot, NodeName]:
+    """Remove the ``strict`` replicas that a rollout would keep beside their successors."""
+    if not desired.previous:
+        return places
+    replaced = successors.replaced_replicas(
+        successors.PlacedReplica(
+            slot=slot,
+            site=current.statuses[node].site,
+            outline=outline_revision(*spec),
+            priority=(
+                spec[0].version == desired.deployments[spec[0].name].version,
+                slot in previous,
+                spec[0].version,
+            ),
+        )
+        for slot, node in places.items()
+        if "@" not in slot and deployment_of(slot) in desired.previous
+        if (spec := target_spec(desired, slot)) and spec[1].failover == "strict"
+    )
+    return {slot: node for slot, node in places.items() if slot not in replaced}
+
+
+def _follows_data(
+    desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, node: NodeName
+) -> bool:
+    """Return whether a replica in a rollout has stopped, and its data was handed to ``node``.
+
+    It moves at once, because an unassigned replica has no revision to keep.
+    """
+    owner = current.slot_owners.get(slot) if slot in desired.versions else None
+    if owner is None or owner.node == node:
+        return False
+    holder = current.statuses.get(owner.node)
+    plan = current.plans.get(current.statuses[node].site)
+    return bool(holder and node == kept_revisions.handover_target(slot, owner.term, holder, plan))
+
+
+def _find_waiting(
     desired: DesiredPlacement,
     current: CurrentPlacement,
     previous: PreviousPlacements,
