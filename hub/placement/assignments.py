@@ -178,6 +178,7 @@ def _revert_causeless_moves(
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, undoing moves that no operator action requires."""
     places = dict(desired.places)
+    removed: list[tuple[Slot, moves.WorkloadSpec, DeviceStatus]] = []
     for slot, nodes in previous.items():
         holder = _holder(owners, slot, nodes)
         if desired.places.get(slot) == holder or slot in desired.refills:
@@ -197,6 +198,11 @@ def _revert_causeless_moves(
             plan = current.plans.get(node.site)
             if device := kept_revisions.device_with_data(spec, place, node, plan):
                 places[slot] = device
+            elif spec and slot not in places:
+                removed.append((slot, spec, node))
+    for slot, spec, node in removed:
+        if device := kept_revisions.device_with_group(spec, slot, node, places, current):
+            places[slot] = device
     return _colocated(desired, previous, owners, places)
 
 

@@ -4,6 +4,8 @@ The hub reads the owner's record (`node.failover.revision_records`) from that de
 target has it from the mesh, and so accepts the revision even if its own wave is closed.
 """
 
+from collections.abc import Mapping
+
 from edge import site_features
 from edge.documents import Plan
 from edge.model import ReplicaPlace
@@ -11,6 +13,8 @@ from edge.names import NodeName, Slot
 from edge.placement import colocation, data_moves, volumes
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
+from hub.placement import moves
+from hub.placement.inputs import CurrentPlacement
 from hub.placement.moves import WorkloadSpec
 
 
@@ -55,3 +59,29 @@ def device_with_data(
     members = colocation.colocated_replicas(colocation.ask(*spec), Slot(place.slot))
     has_data = any(volumes.data_on_node(view, slot, each.workload) for slot, each in members)
     return holder.name if has_data else None
+
+
+def device_with_group(
+    spec: WorkloadSpec,
+    slot: Slot,
+    holder: DeviceStatus,
+    places: Mapping[Slot, NodeName],
+    current: CurrentPlacement,
+) -> NodeName | None:
+    """Return the neighbour to which a drain has moved the group of a member that is being removed.
+
+    A ``strict`` member only stops, because it keeps no revision while it is unassigned.
+    """
+    is_drained = holder.scheduling == "drained" and "@" not in slot
+    is_upgraded = site_features.has_transitions(current.plans.get(holder.site))
+    if not (is_drained and is_upgraded) or spec[1].failover == "strict":
+        return None
+    if volumes.writable_mount_sources(spec[1]):
+        return None  # `device_with_data` decides
+    ask = colocation.ask(*spec, copy=colocation.replica_number(slot))
+    for member, _ in colocation.colocated_replicas(ask, slot):
+        target = current.statuses.get(places.get(member, holder.name), holder)
+        is_neighbour = target.name != holder.name and target.site == holder.site
+        if is_neighbour and moves.workload_matches_device(spec, target):
+            return target.name
+    return None

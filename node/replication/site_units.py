@@ -59,6 +59,7 @@ def find_units(
         if change := grouping.next_change():
             result.regroups.append(change)
     _add_move_requests(result, site, deployments, excluded)
+    result.offered.update(_drained_outgoing_replicas(site, replicas, deployments))
     return result
 
 
@@ -155,6 +156,25 @@ def _outgoing_units(
         specs = units.replicated_units({revision.name: revision}, slots)
         outgoing += [each for each in specs if not _overlaps(each.unit, running + outgoing)]
     return outgoing
+
+
+def _drained_outgoing_replicas(
+    site: SiteObservation, replicas: ReplicaSpecs, deployments: Mapping[str, Deployment]
+) -> Iterator[Slot]:
+    """Yield a drained device's single replicas without data that a rollout is removing."""
+    ledger = site.agent.ledger
+    node = ledger.nodes.get(ledger.me)
+    if node is None or node.scheduling != "drained" or site.stored is None:
+        return
+    for slot in site.agent.assigned.keys() & replicas.keys():
+        revision, workload = replicas[slot]
+        current = deployments.get(revision.name, revision)
+        if revision.together or workload.name in current.workloads_by_name:
+            continue
+        for spec in units.local_units({revision.name: revision}, [slot]):
+            has_data = units.has_data(spec, site.anonymous_volume_users())
+            if is_outgoing(revision.version, current) and not has_data:
+                yield Slot(slot)
 
 
 def _overlaps(unit: Unit, others: list[UnitSpec]) -> bool:

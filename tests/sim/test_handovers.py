@@ -204,3 +204,17 @@ def test_drain_during_a_canary_moves_an_added_job(world, db, together) -> None:
     assert run(world, "node drain n1 --wait --timeout 60s") == ExitCode.OK
     assert not world.nodes["n1"].daemon.agent.assigned
     assert not runner.check_safety(world)
+
+
+@pytest.mark.parametrize("together", [True, False])
+def test_drain_moves_a_replica_that_the_promotion_will_remove(world, together) -> None:
+    assert deploy(world, {"db": SERVICE, "web": SERVICE}, together=together) == ExitCode.OK
+    blue_green = {"strategy": "blue-green", "healthy_for": "3s"}
+    updated = {"web": SERVICE | {"env": {"BUILD": "2"}}}
+    begin_deploy(world, updated, together=together, rollout=blue_green)
+    assert run(world.run_for(10), "node drain n1 --wait --timeout 40s") == ExitCode.OK
+    first, moved = (each for each in world.run_for(5).container_runs if each.slot == "shop/db.1")
+    assert moved.is_running
+    assert moved.ready_at < first.ended_at
+    assert run(world, "rollout promote shop") == ExitCode.OK
+    assert {e.slot for e in world.run_for(20).container_runs if e.is_running} == {"shop/web.1"}
