@@ -1,10 +1,13 @@
 """Which devices test a revision, and which revision a later one returns to."""
 
+from pathlib import Path
+
 import pytest
 from msgspec.structs import replace
 
 from edge import documents
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.waiting import data_report
 from edge.sim import fleet as sim_fleet
@@ -109,6 +112,22 @@ def test_revision_that_is_healthy_but_has_not_passed_is_no_rollback_target(world
     assert deploy(world, {"web": EVERYWHERE | NEW}, rollout=slow) == ExitCode.TIMED_OUT
     assert deploy(world, {"web": EVERYWHERE | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
     assert running(world.run_for(20), "web") == [1, 1, 1]
+
+
+def test_deploy_warns_of_a_failing_rollback_target_until_it_is_undone(world) -> None:
+    def warnings() -> int:
+        lines = map(str, world.trace.lines)
+        return sum("warning" in each and "rollout undo shop" in each for each in lines)
+
+    assert deploy(world, {"web": SERVICE}) == ExitCode.OK
+    assert deploy(world, {"web": SERVICE | CRASH}) != ExitCode.OK
+    corrected = {"name": "shop", "workload": {"web": SERVICE | NEW}, "rollout": ROLLOUT}
+    Path("shop.toml").write_text(toml.format_manifest(corrected))
+    assert run(world, "plan shop.toml") == ExitCode.OK
+    assert warnings() == 1
+    assert run(world, "rollout undo shop --yes") == ExitCode.OK
+    assert run(world, "deploy shop.toml --yes") == ExitCode.OK
+    assert warnings() == 1
 
 
 def test_advised_undo_skips_stopped_and_failed_revisions(world) -> None:

@@ -27,7 +27,7 @@ from edge.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides
+from edge.ctl.deploy.revisions import overrides, wave_resolution
 from edge.ctl.failover import prediction
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -52,9 +52,15 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
+    is_staged = plan.is_new_version and deployment.fallback
+    replicas = request.expected_status(fleet.snapshot).replicas if is_staged else ()
     plan = replace(
         plan,
-        warnings=(*plan.warnings, *strict_renames.overlap_warnings(data_input, plan.changes)),
+        warnings=(
+            *plan.warnings,
+            *strict_renames.overlap_warnings(data_input, plan.changes),
+            *wave_resolution.failing_target_warnings(deployment, replicas),
+        ),
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
         secrets=(

@@ -8,7 +8,7 @@ Percentages stay percentages. A wave that adds no device is dropped.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -26,9 +26,8 @@ from edge.placement import NodeView
 from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout.waves import finder, lot
-from edge.rollout_status import (
-    ROLLBACK_PHASES,
-)
+from edge.rollout_status import ROLLBACK_PHASES
+from edge.text_utils import join_truncated
 
 
 def rollout_devices(
@@ -62,9 +61,12 @@ def rollout_devices(
 
 
 def _cannot_test(row: ReplicaRow) -> bool:
+    return _is_failing(row) or unverified_code(row) == "clock"
+
+
+def _is_failing(row: ReplicaRow) -> bool:
     is_restarting = row.restarts > 0 and not row.healthy
-    is_failing = row.state in FAILING_STATES or row.is_marked_unhealthy or is_restarting
-    return is_failing or unverified_code(row) == "clock"
+    return row.state in FAILING_STATES or row.is_marked_unhealthy or is_restarting
 
 
 def rank_canaries(deployment: str, fleet: Iterable[RolloutDevice]) -> list[RolloutDevice]:
@@ -170,6 +172,24 @@ def rollback_target(
     has_passed = status is not None and _has_passed(status)
     is_serving = has_passed and not awaits_promotion(before, control)
     return before.version if is_serving else before.fallback
+
+
+def failing_target_warnings(deployment: Deployment, rows: Iterable[ReplicaRow]) -> Iterator[str]:
+    """Warn if the rollback target does not work, as can happen if it had no rollout.
+
+    An earlier revision is no safe substitute: no record shows that it worked, or fits the data.
+    """
+    name = deployment.name
+    target = deployment.fallback
+    services = [e for e in rows if (e.deployment, e.revision) == (name, target) and not e.job]
+    broken = {each.workload for each in services if _is_failing(each)}
+    broken -= {each.workload for each in services if each.healthy}
+    if target > 1 and broken:
+        yield (
+            f"a rollback would return to revision {target}, which fails for"
+            f" {join_truncated(sorted(broken))}; if that revision is at fault, first run"
+            f" `edgectl rollout undo {name}`"
+        )
 
 
 def _has_passed(status: RolloutRow) -> bool:
