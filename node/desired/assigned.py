@@ -36,7 +36,7 @@ from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
-from node.rollout.revision_choice import Candidates
+from node.rollout.revision_rules import Candidates
 
 Owner = Literal["assignment", "takeover", "handover", "none"]
 

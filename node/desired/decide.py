@@ -26,7 +26,8 @@ from node.desired import assigned, desired_replicas, update_order
 from node.desired.observed import ObservedState
 from node.rollout import inferred_revisions, revision_choice
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
-from node.rollout.revision_choice import Candidates, RevisionChoice
+from node.rollout.revision_choice import RevisionChoice
+from node.rollout.revision_rules import Candidates
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 

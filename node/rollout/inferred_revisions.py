@@ -19,11 +19,23 @@ from edge.placement.replica_revisions import (
     replica_spec,
 )
 from edge.trust import Ledger
-from node.rollout.limits import DeviceStatus
-from node.rollout.revision_rules import DeploymentsByRevision
+from node.rollout.limits import DeviceStatus, PlacementRules
+from node.rollout.revision_rules import Candidate, Candidates, DeploymentsByRevision
 
 
-def last_revision(slot: str, device: DeviceStatus) -> int:
+def takeover_candidates(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
+    """Return the candidates for a takeover in a rollout; ``place`` has the newest revision."""
+    device = rules.device
+    newest = rules.deployments[place.deployment]
+    fallback = replace(place, version=newest.fallback)
+    if _last_revision(place.slot, device) == newest.fallback:
+        return (Candidate(fallback, "takeover"),)  # even if not stored: the newest may have failed
+    has_fallback = rules.deployment_for_replica(fallback) is not None
+    is_admitted = not has_fallback or device.rollout_gates.has_begun_here(newest)
+    return Candidate(place, "takeover", is_admitted=is_admitted), Candidate(fallback, "fallback")
+
+
+def _last_revision(slot: str, device: DeviceStatus) -> int:
     """Return a neighbour's replica's revision by its claim, or else by the plan; 0 if unknown."""
     planned = device.planned.get(slot)  # the only source for a replica without failover
     return device.ownership.versions.get(slot, planned.version if planned else 0)

@@ -22,7 +22,7 @@ from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
 from node.rollout import limits, revision_choice, revision_rules
 from node.rollout.limits import AssignedReplicas, PlacementRules
-from node.rollout.revision_choice import Candidate, Candidates
+from node.rollout.revision_rules import Candidate, Candidates
 
 
 def removed_replicas(

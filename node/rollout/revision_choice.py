@@ -7,7 +7,6 @@ ran takes the place of the open wave (`node.failover.revision_records`).
 """
 
 from collections.abc import Collection, Iterable
-from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,20 +19,7 @@ from edge.trust import Refused
 from node.rollout import inferred_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import PlacementRules
-from node.rollout.revision_rules import Obstacle
-
-
-class Candidate(Struct, frozen=True):
-    """A replica at a revision that it might run."""
-
-    place: ReplicaPlace
-    source: Literal["assignment", "bundle", "takeover", "fallback", "current", "rollback"]
-    """A ``fallback`` is tried only if the rollout is closed to the candidate before it."""
-    is_admitted: bool = False
-    """Whether this device's own records allow the revision, so that no wave needs to be open."""
-
-
-Candidates = tuple[Candidate, ...]
+from node.rollout.revision_rules import Candidate, Candidates, Obstacle
 
 
 class RevisionChoice(Struct, kw_only=True):
@@ -185,12 +171,7 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
     announced = replace(place, version=device.ownership.superseded.get(place.slot, 0))
     if _may_continue(announced, rules) and rules.allows(announced):
         return (Candidate(announced, "takeover", is_admitted=True),)
-    fallback = replace(place, version=newest.fallback)
-    if inferred_revisions.last_revision(place.slot, device) == newest.fallback:
-        return (Candidate(fallback, "takeover"),)  # even if not stored: the newest may have failed
-    has_fallback = rules.deployment_for_replica(fallback) is not None
-    is_admitted = not has_fallback or device.rollout_gates.has_begun_here(newest)
-    return Candidate(place, "takeover", is_admitted=is_admitted), Candidate(fallback, "fallback")
+    return inferred_revisions.takeover_candidates(place, rules)
 
 
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:

@@ -33,6 +33,19 @@ DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
 """(Name, revision) → deployment, for the newest, running and rollback revisions."""
 
 
+class Candidate(Struct, frozen=True):
+    """A replica at a revision that it might run."""
+
+    place: ReplicaPlace
+    source: Literal["assignment", "bundle", "takeover", "fallback", "current", "rollback"]
+    """A ``fallback`` is tried only if the rollout is closed to the candidate before it."""
+    is_admitted: bool = False
+    """Whether this device's own records allow the revision, so that no wave needs to be open."""
+
+
+Candidates = tuple[Candidate, ...]
+
+
 class RolloutGates(Struct, frozen=True, kw_only=True):
     """The state that allows or blocks a change of revision on this device."""
 
