@@ -97,6 +97,7 @@ COMMAND_GROUPS = {
             "deploy_key:deploy_key",
             "Manage the keys with which pipelines release images.",
         ),
+        "root": ("root:root", "Rotate, add or remove the fleet's root keys."),
         "trust": ("fleet:trust", "Show the keys that the fleet trusts."),
         "audit": ("audit:audit", "List who signed what, and when."),
         "mqtt": ("mqtt:mqtt", "Manage read-only MQTT certificates."),

@@ -92,8 +92,10 @@ def verified_restricted_key(
         return key
     if ledger.is_hidden(RESTRICTED_KEYS_STREAM):
         return unauthorised("the fleet's newest list of deploy keys is missing; send it first")
-    if key.is_removed:
-        return unauthorised(f"{key.title} was removed or replaced")
+    is_current = meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
+    if key.is_removed or not is_current:
+        why = "removed or replaced" if key.is_removed else "authorised only by a former root key"
+        return unauthorised(f"{key.title} was {why}")
     if key.expires_at <= time:
         problem = f"{key.title} expired on {_format_date(key.expires_at)}"
         advice = "renew it with the fleet's root key, unless this clock is wrong"

@@ -145,6 +145,13 @@ class Ledger:
     """Deployment name → its newest release, which an operator's revision may have replaced."""
     deleted_at: dict[str, float] = field(default_factory=dict)
     """Deployment name → when its deletion was signed."""
+    restricted_keys_signers: frozenset[str] = frozenset()
+    lost_root: str = ""
+    """The fingerprint of the newest root keys, if the list that introduced them is damaged."""
+
+    def has_had_root(self, fingerprint: str) -> bool:
+        """Return whether a join file's fingerprint is that of current or former root keys."""
+        return fingerprint in {self.anchor, *map(root_fingerprint, self.roots)}
 
     def releasing_key(self, revision: Deployment) -> RestrictedKey | None:
         """Return the deploy key that signed a deployment's newest revision, if one did."""
@@ -304,6 +311,8 @@ class Ledger:
             )
             issued_at = grant.issued_at
             signers = operators
+        elif isinstance(document, RestrictedKeys):
+            self.restricted_keys_signers = signers
         self.floor = max(self.floor, issued_at)
         if isinstance(document, Secret):  # most documents are of these two kinds
             self._index_secret(document)
@@ -338,6 +347,7 @@ class Ledger:
         match document:
             case Trust():
                 self.trust = document
+                self.lost_root = ""
                 self.operators.update({each.key: each for each in document.operators})
                 self.hubs.update(each.key for each in document.hubs)
                 self.roots = (*(e for e in self.roots if e != document.root), document.root)

@@ -28,7 +28,14 @@ def verify_trust_document(context: VerificationInput) -> Refused | None:
         return unauthorised("the fleet's key list is not signed by the root keys that it names")
     if current is None:
         return _check_anchor(document, context.ledger) or _check_plausible(document, 0)
-    if not authority.meets_signature_threshold(current.root, context.signers):
+    if document.version < current.version:  # such as an earlier rotation, which the broker retains
+        problem = f"cannot accept trust {document.version}: already at {current.version}"
+        return Refused(reason="rolled-back", problem=problem)
+    if lost_root := context.ledger.lost_root:
+        is_authorised = root_fingerprint(document.root) == lost_root
+    else:
+        is_authorised = authority.meets_signature_threshold(current.root, context.signers)
+    if not is_authorised:
         return unauthorised("the fleet's key list is not signed by the current root keys")
     if document.generation < current.generation:
         problem = "the fleet's key list would return to an earlier hub generation"

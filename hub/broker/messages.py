@@ -34,7 +34,7 @@ from hub.upgrades.inputs import can_read_upgrades
 MAX_RETAINED_TRUST_VERSIONS = 8
 """How many versions of the fleet's signed key list the broker retains.
 
-Devices fetch older versions over HTTPS.
+It also retains every version that changed the root keys.
 """
 (
     PUBLISH_ORDER_FIRST,

@@ -15,6 +15,7 @@ from edge import envelope
 from edge.documents import (
     Deployment,
     Document,
+    KeySet,
     Plan,
     Report,
     Secret,
@@ -69,6 +70,9 @@ class DocumentCache(Struct):
     sealed: dict[str, set[str]] = field(default_factory=dict)
     """The document names of the encrypted secrets, by recipient."""
     history: RevisionHistory = field(default_factory=RevisionHistory)
+    _root: KeySet | None = None
+    _root_changes: list[int] = field(default_factory=list)
+    """The indexes in `trust` of the versions that changed the root keys."""
     _sorted_names: list[str] = field(default_factory=list)
 
     def put(self, document: Document, digest: str, data: bytes) -> CachedDocument:
@@ -85,6 +89,9 @@ class DocumentCache(Struct):
         )
         self.newest[document.stream] = cached
         if isinstance(document, Trust):
+            if self._root not in {None, document.root}:
+                self._root_changes.append(len(self.trust))
+            self._root = document.root
             self.trust.append(cached)
         if isinstance(document, Deployment | Tombstone):
             self.history.put(document, digest, data)
@@ -131,11 +138,14 @@ class DocumentCache(Struct):
                 yield document
 
     def newest_trust_documents(self, count: int) -> tuple[CachedDocument, ...]:
-        """Return the last ``count`` versions of the fleet's signed key list.
+        """Return the key lists that changed the root keys, and the last ``count`` since then.
 
-        They are sorted oldest first, and limited to what fits in one message.
+        A device can skip any other version. The lists are sorted oldest first, and limited to what
+        fits in one message.
         """
-        return documents_within_size_limit(reversed(self.trust[-count:]))[::-1]
+        first = max(0, len(self.trust) - count, *self._root_changes)
+        indexes = sorted({*self._root_changes, *range(first, len(self.trust))}, reverse=True)
+        return documents_within_size_limit(self.trust[each] for each in indexes)[::-1]
 
     def page(
         self, prefix: str, after: str, is_visible: Callable[[str], bool] = bool

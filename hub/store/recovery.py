@@ -72,6 +72,11 @@ class LostDocumentTracker(Struct, kw_only=True):
     """The open requests for lost documents, by document name."""
     refused: dict[str, Held] = field(default_factory=dict)
     """The recovered documents that failed verification and are not requested again, by name."""
+    unusable_key_lists: set[str] = field(default_factory=set)
+    """The IDs of the devices whose key lists were rejected.
+
+    A device that joined after a rotation lacks the rotation itself, so others are still asked.
+    """
     distrusted: dict[str, float] = field(default_factory=dict)
     """Until when the hub ignores each device's claims to have lost documents, by device ID."""
 
@@ -81,6 +86,7 @@ class LostDocumentTracker(Struct, kw_only=True):
     """The devices whose enrolment records the hub has lost."""
     boot_counters: dict[str, int] = field(default_factory=dict)
     """For each device with a restored disk, the value that its boot counter must exceed."""
+    _key_list_count: int = 0
 
     @property
     def is_recovering(self) -> bool:
@@ -111,7 +117,13 @@ class LostDocumentTracker(Struct, kw_only=True):
         """Request the documents that a device has but the hub lacks; return True if any."""
         if now < self.distrusted.get(report.device, 0.0):
             return False
+        if self.unusable_key_lists and len(cache.trust) != self._key_list_count:
+            self.unusable_key_lists.clear()
+            self.refused.clear()  # the new key lists may verify them
+        self._key_list_count = len(cache.trust)
         lost = [held for held in report.held if self._is_lost(cache, held)]
+        if report.device in self.unusable_key_lists:
+            lost = [held for held in lost if held.stream != "trust"]
         for held in lost:
             self._request(held, report.device, now)
             self.quiet_at = now + RECOVERY_SETTLE_SECONDS
@@ -130,7 +142,7 @@ class LostDocumentTracker(Struct, kw_only=True):
             is_replaced = cached and len(cached.counter) > 1 and number == cached.counter[-1]
             is_match = is_replaced or number >= request.held.version
             if is_match and self._is_lost(cache, request.held):
-                self.refused[stream] = request.held
+                self._record_refusal(request, device)
         self._drop_fulfilled(cache)
 
     def extend_deadline(self, device: str, now: float) -> None:
@@ -170,6 +182,16 @@ class LostDocumentTracker(Struct, kw_only=True):
         elif held == request.held and len(request.devices) < DEVICES_ASKED_PER_DOCUMENT:
             devices = tuple(sorted({*request.devices, device}))
             self.requests[held.stream] = replace(request, devices=devices)
+
+    def _record_refusal(self, request: LostDocumentRequest, device: str) -> None:
+        if request.held.stream != "trust":
+            self.refused[request.held.stream] = request.held
+            return
+        self.unusable_key_lists.add(device)
+        if others := tuple(each for each in request.devices if each != device):
+            self.requests["trust"] = replace(request, devices=others)
+        else:
+            del self.requests["trust"]
 
     def _drop_fulfilled(self, cache: DocumentCache) -> None:
         for stream, request in list(self.requests.items()):

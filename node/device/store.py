@@ -9,7 +9,8 @@ replicas and the state of rollout health checks. Rules:
   stays in ``heads.json``, so older versions are still rejected, and the hub resends it because the
   status report no longer lists it.
 - Every version of the fleet's signed key list is kept, because all verification depends on it. If
-  it is damaged, `load` fails and moves nothing.
+  it is damaged, `load` fails and moves nothing. Once the root keys have changed, ``root.json`` pins
+  them, so that a damaged rotation does not make the device trust a former key again.
 - Documents that identify and authorise the device (key list, join token, enrolment record, labels)
   are stored twice, so one bad flash block costs neither membership nor labels.
 - Neighbours' documents are stored once. A damaged one is resent with the site's failover plan,
@@ -33,6 +34,7 @@ from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec
 from edge.errors import Damaged, StoreError, WireError
 from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
+from edge.trust.ledger import root_fingerprint
 from edge.units import MIB
 from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
 
@@ -51,6 +53,14 @@ class _Heads(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     heads: dict[str, _Head]
 
 
+class _Root(msgspec.Struct, frozen=True):
+    """The newest key list's version, and the fingerprint of its root keys."""
+
+    version: int
+    fingerprint: str
+
+
+ROOT_FILE = StateFile("root.json", _Root, on_damage="set-aside")
 HEADS_FILE = StateFile(
     "heads.json",
     _Heads,
@@ -99,13 +109,18 @@ class StateStore:
         self.repaired = []
         self.missing = set()
         self.new_secrets = set()  # they are resent on the next connection
+        root = self.state.load(ROOT_FILE)
         for path in self._in_order():
+            if root and path.name == f"trust.{root.version}.json":
+                _expect_root(ledger, root)
             if _kind(path) != "trust" and ledger.trust is None:
                 problem = "the fleet's signed key lists or the file `anchor` are damaged"
                 advice = "restore them from a backup, or move the folder aside and enrol again"
                 raise Damaged(f"cannot use {self.folder}: {problem}; {advice}")
             if not self._replay_full_revision(path, ledger):
                 self._replay(path, ledger)
+        if root:
+            _expect_root(ledger, root)
         self._restore_counters(ledger)
 
     def remove_temp_files(self) -> None:
@@ -132,6 +147,10 @@ class StateStore:
             if verdict.document.stream in self.missing:
                 ledger.record(verdict)
                 self.missing.discard(verdict.document.stream)
+        has_key_list = any(isinstance(each.document, Trust) for each in written)
+        if has_key_list and ledger.trust and len(ledger.roots) > 1:
+            root = _Root(ledger.trust.version, root_fingerprint(ledger.trust.root))
+            self.state.save(ROOT_FILE, root)
         if written:
             self._write_heads(ledger)
 
@@ -398,6 +417,13 @@ def obsolete_secrets(
         and f"deployment/{name}" not in exempt
         and ledger.has_ended(name)
     )
+
+
+def _expect_root(ledger: Ledger, root: _Root) -> None:
+    """Make the ledger accept only the pinned root keys next, if its key lists end before them."""
+    trust = ledger.trust
+    if trust and trust.version < root.version and root_fingerprint(trust.root) != root.fingerprint:
+        ledger.lost_root = root.fingerprint
 
 
 def _kind(path: Path) -> str:

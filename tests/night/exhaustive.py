@@ -144,9 +144,9 @@ EXHAUSTIVE_PARTS = {
         ("edge/bundles", "edge/ctl/bundles", "node/bundles", "node/rollout"),
     ),
     "pipelines": Part(
-        8,
-        "deploy keys and read-only operators",
-        integration("pipelines release_defaults"),
+        9,
+        "deploy keys, read-only operators and root keys",
+        integration("pipelines release_defaults root_keys"),
         ("edge/trust", "edge/ctl/release", "edge/ctl/apply"),
     ),
     "succession": Part(

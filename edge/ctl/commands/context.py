@@ -8,11 +8,12 @@ import msgspec
 from edge import names
 from edge.ctl.fleet import bootstrap
 from edge.ctl.fleet.fleet import normalise_hub_url
-from edge.ctl.home import contexts, trust_store
+from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
 from edge.ctl.options import GlobalOptions, global_options, make_shell_completer, yes_option
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
+from edge.trust import root_history
 
 
 @click.group()
@@ -96,10 +97,14 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
     added = Context(fleet=fleet, anchor=root, hub=normalise_hub_url(url))
     folder = contexts.create_context(name, added)
     try:
-        bootstrap.fetch_trusted_keys(trust_store.load(folder, fleet, root), added.hub)
+        ledger = bootstrap.fetch_pinned_keys(folder, fleet, added.hub, root).ledger
+        contexts.update(name, msgspec.structs.replace(added, anchor=ledger.anchor))
     except BaseException:
         contexts.remove(name)
         raise
+    if root_history.removed_keys(ledger) & set(root_history.fingerprints(ledger)[root].keys):
+        advice = "if that was stolen, compare `edgectl root list` here and on a trusted machine"
+        terminal.print_message(f"warning: the fingerprint is that of a former root key; {advice}")
     contexts.use(name)
     terminal.print_message(f"switched to context {name}")
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
 from edge.ctl.diagnostics import LocalState
-from edge.ctl.fleet import leftovers
+from edge.ctl.fleet import leftovers, rotation_status
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.ctl.home import keys
@@ -51,12 +51,13 @@ def diagnose(
             rows = health_rows.add_series(fleet, health_rows.collect_rows(fleet))
             alerts = health_rows.fetch_alerts(fleet)
             local = _collect_local_state(fleet, rows)
+            rotation = rotation_status.diagnose(fleet, rows.nodes, is_brief=is_brief)
         except EdgeError as error:
             return (context_ok, findings.problem_finding("hub", str(error), _advice(error)))
         hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
         broker = _test_broker(fleet) if with_broker else ()
         results = diagnostics.run_checks(rows, alerts, local, is_brief=is_brief)
-        return (context_ok, hub, *results, *broker)
+        return (context_ok, hub, *results, *rotation, *broker)
 
 
 def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:

@@ -4,6 +4,7 @@ Here ``-o`` names the output file; only `image list` has machine-readable output
 """
 
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -190,7 +191,11 @@ def find_upgrade_floor(join: JoinFile) -> int:
 
     The hub is asked only if that needs no passphrase; otherwise this machine's records count.
     """
-    names = [name for name, each in contexts.load().contexts.items() if each.anchor == join.root]
+    names = [
+        name
+        for name, each in contexts.load().contexts.items()
+        if each.fleet == join.fleet and _has_had_root(name, join.root)
+    ]
     if not names:
         problem = f"there is no context for the fleet {join.fleet}"
         terminal.print_message(f"warning: {problem}, so the image accepts its earlier upgrades too")
@@ -207,6 +212,15 @@ def find_upgrade_floor(join: JoinFile) -> int:
             terminal.print_message(f"warning: cannot ask the hub ({problem}), so {effect}")
         head = fleet.ledger.head("upgrade")
     return head.counter[0] if head else 0
+
+
+def _has_had_root(context: str, fingerprint: str) -> bool:
+    """Return whether a context's fleet has had these root keys, which it may not have seen yet."""
+    with open_fleet(context) as fleet:
+        if not fleet.ledger.has_had_root(fingerprint):
+            with suppress(EdgeError):
+                fleet.snapshot.trusted_keys()
+        return fleet.ledger.has_had_root(fingerprint)
 
 
 def read_ssh_key(path: Path | None) -> str:

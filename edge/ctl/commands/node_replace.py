@@ -234,7 +234,7 @@ def _token_in_file(fleet: Fleet, request: ReplaceRequest) -> str:
     except ConfigError as error:
         raise refusal from error
     token = joinfile.voucher(join)
-    if (join.root, token.replaces) != (fleet.context.anchor, request.name):
+    if token.replaces != request.name or not fleet.ledger.has_had_root(join.root):
         raise refusal
     return token.id
 

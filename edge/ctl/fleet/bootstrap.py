@@ -1,6 +1,7 @@
 """Fetches the root-signed lists of trusted keys from a hub whose CA is not known yet."""
 
 import time
+from pathlib import Path
 
 from edge import tls
 from edge.ctl.home import trust_store
@@ -8,7 +9,10 @@ from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub import http_client
 from edge.ctl.hub.api import HubClient
 from edge.ctl.output.exits import add_unreachable_hub_hint
+from edge.documents import Trust, codec
 from edge.errors import ConfigError, TrustError
+from edge.trust import root_history
+from edge.trust.ledger import root_fingerprint
 
 
 def download_key_lists(url: str, after: int) -> tuple[bytes, ...]:
@@ -21,19 +25,44 @@ def download_key_lists(url: str, after: int) -> tuple[bytes, ...]:
         return HubClient(connection).get_trusted_key_updates(after)
 
 
-def fetch_trusted_keys(store: TrustStore, url: str, at_least: int = 0) -> None:
+def fetch_trusted_keys(store: TrustStore, url: str, at_least: int = 0, pin: str = "") -> None:
     """Download, verify and save the fleet's lists of trusted keys, which contain the hub's CA.
 
-    ``at_least`` is a version that is known to exist.
+    ``at_least`` is a version that is known to exist, and ``pin`` the fleet's fingerprint then.
     """
+    _verify_and_save(store, url, _download_chain(url), at_least, pin or None)
+
+
+def fetch_pinned_keys(folder: Path, fleet: str, url: str, pin: str) -> TrustStore:
+    """Like `fetch_trusted_keys`, for a machine that knows only one of the fleet's fingerprints."""
+    envelopes = _download_chain(url)
+    first = codec.parse_unverified(envelopes[0])
+    anchor = root_fingerprint(first.root) if isinstance(first, Trust) else pin
+    store = trust_store.load(folder, fleet, anchor)
+    _verify_and_save(store, url, envelopes, 0, pin)
+    return store
+
+
+def _download_chain(url: str) -> tuple[bytes, ...]:
     with add_unreachable_hub_hint():
         envelopes = download_key_lists(url, 0)
+    if not envelopes:
+        raise ConfigError(f"hub {url} belongs to no fleet yet; run `edgectl hub adopt` first")
+    return envelopes
+
+
+def _verify_and_save(
+    store: TrustStore, url: str, envelopes: tuple[bytes, ...], at_least: int, pin: str | None
+) -> None:
     for data in envelopes:
         verdict = store.verify_and_store_document(data, time.time())
         trust_store.require_verified_document(verdict, f"the key list from {url}")
-    if store.ledger.trust is None:
-        raise ConfigError(f"hub {url} belongs to no fleet yet; run `edgectl hub adopt` first")
-    if store.ledger.trust.version < at_least:
+    roots = {each.root for each in store.key_lists if each.version >= at_least}
+    if not roots:
         problem = f"cannot trust {url}: its list of trusted keys is older than this key"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor` as an operator")
+    if pin not in {None, *(root_history.fingerprint(store.ledger.anchor, each) for each in roots)}:
+        problem = f"cannot trust {url}: its root keys do not have the fingerprint {pin}"
+        advice = "compare it with `edgectl root list` on an operator's machine"
+        raise TrustError("not-authorised", f"{problem}; {advice}")
     store.save()

@@ -37,6 +37,7 @@ from edge.documents import (
     Node,
     Operator,
     RestrictedKey,
+    RestrictedKeys,
     Tombstone,
     Trust,
     codec,
@@ -44,10 +45,10 @@ from edge.documents import (
 )
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import SigningKey
-from edge.trust import Ledger, Refused, approvals, grants
-from edge.trust.ledger import root_fingerprint
+from edge.trust import Ledger, Refused, approvals, grants, root_history
 
 ROOT_KEY_FILE = "root.key"
+PENDING_KEY_SUFFIX = ".new"  # a new root key has it until the hub has accepted the rotation
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
@@ -121,8 +122,8 @@ class Fleet(Struct, kw_only=True, dict=True):
 
     @property
     def root_fingerprint(self) -> str:
-        """Return the fingerprint of the current root keys; `Context.anchor` is the first one."""
-        return root_fingerprint(self.trusted_keys.root)
+        """Return the fleet's current fingerprint; `Context.anchor` is the first one."""
+        return root_history.fingerprint(self.context.anchor, self.trusted_keys.root)
 
     @property
     def hub(self) -> HubClient:
@@ -222,7 +223,13 @@ class Fleet(Struct, kw_only=True, dict=True):
     def export_credential(self, name: str, seeds: bytes) -> Credential:
         """Return a key together with this context's settings, for an environment variable."""
         context = structs.replace(self.context, hub=self.hub.address, before="")
-        return Credential(name=name, seeds=seeds, context=context, trust=self.trusted_keys.version)
+        return Credential(
+            name=name,
+            seeds=seeds,
+            context=context,
+            trust=self.trusted_keys.version,
+            root=self.root_fingerprint,
+        )
 
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
         """Return the next version of a device's settings, which leaves its approval as it is."""
@@ -275,16 +282,31 @@ class Fleet(Struct, kw_only=True, dict=True):
         )
 
     def root_key(self, path: Path | None = None) -> SigningKey:
-        """Return the fleet's root key from its file; raise if the key belongs to another fleet.
+        """Return a root key from its file; raise unless the fleet trusts it now.
 
         The key's passphrase is asked for once.
         """
-        key = self._root or keys.unlock_root_key(path or self.folder / ROOT_KEY_FILE)
+        path = path or self.folder / ROOT_KEY_FILE
+        key = self._root or keys.unlock_root_key(path)
         if key.public not in self.trusted_keys.root.keys:
             problem = f"cannot change the trusted keys of fleet {self.context.fleet!r}"
-            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: this is another fleet's root key")
+            why = "this is another fleet's root key, or the hub has lost the change that added it"
+            if self.is_rotation_unfinished(path):
+                why = f"a rotation was interrupted; run `edgectl root rotate --root-key {path}`"
+            elif key.public in root_history.removed_keys(self.ledger):
+                why = f"{path} is a former root key; pass a current one with --root-key"
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: {why}")
         self._root = key
         return key
+
+    def is_rotation_unfinished(self, path: Path) -> bool:
+        """Return whether a root key was replaced, but its successor is not in its file yet."""
+        pending = Path(f"{path.resolve()}{PENDING_KEY_SUFFIX}")
+        return (
+            pending.exists()
+            and keys.read(pending).public in self.trusted_keys.root.keys
+            and keys.read(path).public in root_history.removed_keys(self.ledger)
+        )
 
     def now(self) -> float:
         """Return this machine's clock, seconds since the epoch."""
@@ -302,9 +324,13 @@ class Fleet(Struct, kw_only=True, dict=True):
         if newer:
             self.store.save()
 
+    def has_hub_lost_key_lists(self) -> bool:
+        """Return whether the hub's newest list of trusted keys is older than this machine's."""
+        return not self.hub.get_trusted_key_updates(self.trusted_keys.version - 1)
+
     def resubmit_lost_key_lists(self) -> None:
         """Give a hub that was restored from a backup the lists of trusted keys that it lacks."""
-        if self.hub.get_trusted_key_updates(self.trusted_keys.version - 1):
+        if not self.has_hub_lost_key_lists():
             return
         on_hub = self.hub.get_trusted_key_updates(0)
         newest = max((codec.parse_unverified(each).counter for each in on_hub), default=(0,))
@@ -343,8 +369,14 @@ class Fleet(Struct, kw_only=True, dict=True):
         check_hub_supports_documents(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
             _precheck(data, self.store, now, document)
+        base = []
+        if any(isinstance(each, Trust | RestrictedKeys) for each in drafts):
+            self.resubmit_lost_key_lists()
+            # A hub with a newer list rejects this one and stops. Versions may skip, so the new
+            # documents could otherwise undo a change that was made at the same time.
+            base = self.store.chain[-1:]
         self.store.reserve_document_versions(*drafts)
-        results = self.hub.submit_signed_documents(sealed)
+        results = self.hub.submit_signed_documents((*base, *sealed))[len(base) :]
         self.snapshot.refresh_rows()
         if warning := approval.describe_lost_approvals(drafts, self.ledger):
             self.ui.print_message(f"warning: {warning}")
@@ -438,7 +470,7 @@ def _open_with_credential(credential: Credential) -> Fleet:
     folder = credential.folder
     store = trust_store.load(folder, context.fleet, context.anchor)
     if store.ledger.trust is None:
-        bootstrap.fetch_trusted_keys(store, context.hub, credential.trust)
+        bootstrap.fetch_trusted_keys(store, context.hub, credential.trust, credential.root)
     # No context can have this name, so a command cannot change a stored one by mistake.
     name = f"{credential.name}@{context.fleet}"
     return Fleet(name=name, context=context, folder=folder, store=store, credential=credential)

@@ -4,16 +4,22 @@ Two other things depend on the root keys, and change in the same submission: the
 keys is encrypted to them, and they sign the list of deploy keys and read-only operators.
 """
 
+from contextlib import suppress
+
 from msgspec.structs import replace
 
-from edge import documents
+from edge import documents, envelope, files
 from edge.ctl.fleet import trust_chain
 from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.documents import Document, RestrictedKeys, Trust
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
-from edge.errors import TrustError
+from edge.errors import EdgeError, RequestError, TrustError, Unreachable
 from edge.sealing import SigningKey
-from edge.trust import hubkeys
+from edge.trust import Known, hubkeys, judge
+
+RESTRICTED_KEYS_FILE = "restricted-keys.json"
+"""The list as it was last signed again, for a hub that is restored from an older backup."""
 
 
 def sync_key_lists(fleet: Fleet) -> Trust:
@@ -22,6 +28,7 @@ def sync_key_lists(fleet: Fleet) -> Trust:
         fleet.snapshot.refresh()
         fleet.snapshot.trusted_keys()
         fleet.resubmit_lost_key_lists()
+        _resubmit_restricted_keys(fleet)
     return fleet.trusted_keys
 
 
@@ -41,7 +48,39 @@ def publish_key_list(
     if document.root != fleet.trusted_keys.root:
         # The restricted keys go first. With both signatures they are valid before and after.
         drafts = (*_next_restricted_keys(fleet), _with_new_backup(fleet, document, signer))
-    fleet.submit_signed_documents(drafts, [documents.sign(each, *signers) for each in drafts])
+    sealed = [documents.sign(each, *signers) for each in drafts]
+    if isinstance(drafts[0], RestrictedKeys):
+        files.write(fleet.folder / RESTRICTED_KEYS_FILE, sealed[0])
+    before = fleet.trusted_keys
+    try:
+        fleet.submit_signed_documents(drafts, sealed)
+    except (RequestError, Unreachable) as error:
+        with suppress(RequestError, Unreachable):
+            fleet.snapshot.refresh()
+            fleet.snapshot.trusted_keys()
+        if sealed[-1] not in fleet.store.chain:  # otherwise only the reply was lost
+            raise _explain_failure(error, is_overtaken=fleet.trusted_keys != before) from error
+
+
+def _explain_failure(error: EdgeError, *, is_overtaken: bool) -> CommandExit:
+    if is_overtaken:
+        problem = "cannot change the trusted keys: someone else has just changed them"
+        return CommandExit(ExitCode.OVERTAKEN, f"{problem}; check `edgectl audit`, then try again")
+    advice = "keep all key files, and run the command again"
+    return CommandExit(exit_code_for(error), f"{error}; {advice}")
+
+
+def _resubmit_restricted_keys(fleet: Fleet) -> None:
+    """Submit the saved list of restricted keys, if it is still valid and the hub's is older."""
+    data = files.read(fleet.folder / RESTRICTED_KEYS_FILE, at_most=envelope.ENVELOPE_MAX)
+    if data is None:
+        return
+    fleet.snapshot.restricted_keys()
+    is_newest = isinstance(judge(data, fleet.ledger, fleet.now()), Known)
+    if is_newest and fleet.ledger.is_hidden(RESTRICTED_KEYS_STREAM):
+        with suppress(RequestError):  # a later rotation on another machine has outdated it
+            fleet.hub.submit_signed_documents([data])
+            fleet.record_in_trust_store(data)
 
 
 def _with_new_backup(fleet: Fleet, document: Trust, signer: SigningKey) -> Trust:
@@ -63,10 +102,10 @@ def _next_restricted_keys(fleet: Fleet) -> tuple[RestrictedKeys, ...]:
     """Return the unchanged list of restricted keys in its next version, if there is one."""
     fleet.snapshot.restricted_keys()
     stream = RESTRICTED_KEYS_STREAM
-    if fleet.ledger.is_hidden(stream) or stream in fleet.snapshot.rejected:
+    lists = fleet.ledger.newest(RestrictedKeys).values()
+    if fleet.ledger.is_hidden(stream) or (stream in fleet.snapshot.rejected and not lists):
         problem = "the hub's list of deploy keys and read-only operators is outdated or invalid"
-        fleet.ui.print_message(f"warning: {problem}, and is not signed again; add them again")
+        fleet.ui.print_message(f"warning: {problem}, so they stop working; run `edgectl doctor`")
         return ()
     version = fleet.store.next_document_version(stream)
-    lists = fleet.ledger.newest(RestrictedKeys).values()
     return tuple(replace(each, version=version, issued_at=fleet.now()) for each in lists)

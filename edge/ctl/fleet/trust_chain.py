@@ -12,7 +12,7 @@ from edge.api.nodes import NodeRow
 from edge.documents import HubSite, KeySet, Operator, Trust, schemas
 from edge.errors import ConfigError
 from edge.text_utils import join_truncated
-from edge.trust import hubkeys
+from edge.trust import hubkeys, recovery
 from edge.trust.hubkeys import HubKeys
 from edge.units import DAY
 
@@ -29,13 +29,18 @@ def initial_trust_document(fleet: str, root: str, operator: Operator, now: float
 def with_root_keys(trust: Trust, keys: Iterable[str], version: int, now: float) -> Trust:
     """Return the next trusted-key list, with these public root keys instead of the present ones."""
     root = msgspec.structs.replace(trust.root, keys=tuple(dict.fromkeys(keys)))
-    if not root.keys:
+    check_root_key_count(len(root.keys))
+    return _next(trust, version, now, root=root)
+
+
+def check_root_key_count(count: int) -> None:
+    """Raise unless a fleet can have this many root keys."""
+    if not count:
         advice = "replace it with `edgectl root rotate`"
         raise ConfigError(f"cannot remove the fleet's last root key; {advice}")
-    if len(root.keys) > MAX_ROOT_KEYS:
+    if count > MAX_ROOT_KEYS:
         advice = "run `edgectl root remove` first"
         raise ConfigError(f"cannot have more than {MAX_ROOT_KEYS} root keys; {advice}")
-    return _next(trust, version, now, root=root)
 
 
 def with_trusted_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
@@ -61,6 +66,7 @@ def with_hub_key_backup(trust: Trust, keys: HubKeys, version: int, now: float) -
 
 def with_trusted_operator(trust: Trust, operator: Operator, version: int, now: float) -> Trust:
     """Return the next trusted-key list with an operator added, replacing any of the same name."""
+    _check_not_recovery_file(operator.name)
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
         raise ConfigError(f"cannot add operator {operator.name!r}: {taken[0]!r} has the same key")
@@ -84,14 +90,21 @@ def check_host_access_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
 
 def without_trusted_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
     """Return the next trusted-key list without an operator; the last one cannot be removed."""
+    _check_not_recovery_file(name)
     remaining = tuple(each for each in trust.operators if each.name != name)
     if len(remaining) == len(trust.operators):
         raise ConfigError(f"cannot remove operator {name!r}: no such operator")
-    if not remaining:
+    if all(recovery.is_entry_name(each.name) for each in remaining):
         problem = f"cannot remove operator {name!r}: the fleet would have no operator left"
         advice = "add another operator first, with a key from `edgectl key make`"
         raise ConfigError(f"{problem}; {advice}")
     return _next(trust, version, now, operators=remaining)
+
+
+def _check_not_recovery_file(name: str) -> None:
+    if recovery.is_entry_name(name):
+        problem = f"cannot change operator {name!r}: the name is reserved for a recovery file"
+        raise ConfigError(f"{problem}; replace that with `edgectl fleet recovery-file NEW_FILE`")
 
 
 def _next(trust: Trust, version: int, now: float, **changes: object) -> Trust:

@@ -33,6 +33,8 @@ class Credential(msgspec.Struct, frozen=True, kw_only=True):
     context: Context
     trust: int
     """The oldest version of the fleet's trusted keys that the hub may serve."""
+    root: str = ""
+    """The fleet's fingerprint at that version; empty in a value from an earlier release."""
 
     def __repr__(self) -> str:
         """Leave out the private key."""
@@ -41,7 +43,9 @@ class Credential(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def folder(self) -> Path:
         """Return the folder for this key's trust store and session."""
-        digest = hashlib.sha256(self.context.anchor.encode() + self.seeds).hexdigest()
+        digest = hashlib.sha256(
+            (self.root or self.context.anchor).encode() + self.seeds
+        ).hexdigest()
         return contexts.home_folder() / "pipelines" / digest[:32]
 
 

@@ -17,7 +17,7 @@ from msgspec import Struct, field
 from edge import decoding, documents, envelope, files, trust
 from edge.ctl.home import contexts
 from edge.ctl.home.signature_cache import SignatureCache
-from edge.documents import Document, Member, Node
+from edge.documents import Document, Member, Node, RestrictedKeys, Trust, codec
 from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
 from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, ReleaseHead, grants
@@ -78,6 +78,11 @@ class TrustStore(Struct, kw_only=True):
     That happens when its signer was removed. The next version must still be higher.
     """
 
+    @property
+    def key_lists(self) -> list[Trust]:
+        """Return the content of `chain`."""
+        return [each for each in map(codec.parse_unverified, self.chain) if isinstance(each, Trust)]
+
     def verify_and_store_document(self, data: bytes, now: float) -> Accepted | Known | Refused:
         """Verify a signed document from the hub, store it if valid, and return the verdict.
 
@@ -114,7 +119,10 @@ class TrustStore(Struct, kw_only=True):
         is_release = grants.is_release(document) and not isinstance(
             trust.judge(data, self.ledger, None), Refused
         )
-        if is_release or envelope.signers(sealed) & self.ledger.operators.keys():
+        authors = set(self.ledger.operators)
+        if isinstance(document, RestrictedKeys):
+            authors = {key for each in self.ledger.roots for key in each.keys}
+        if is_release or envelope.signers(sealed) & authors:
             self.used_versions[document.stream] = document.counter[0]
 
     def next_document_version(self, stream: str) -> int:
@@ -169,14 +177,14 @@ class TrustStore(Struct, kw_only=True):
     def save(self) -> None:
         """Write the trust store durably, keeping newer versions saved by another command."""
         with contexts.hold_file_lock(self.folder / LOCK_FILE):
-            if not self.is_chain_saved:
+            merged = _merged(
+                self, _read(self.folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile)
+            )
+            if not self.is_chain_saved and merged.heads["trust"] == self.ledger.head("trust"):
                 files.write(self.folder / TRUST_CHAIN_FILE, b"\n".join(self.chain))
                 self.is_chain_saved = True
             _save_releases(self.folder, self.ledger.releases)
-            content = msgspec.json.encode(
-                _merged(self, _read(self.folder / DOCUMENT_VERSIONS_FILE, DocumentVersionsFile))
-            )
-            files.write(self.folder / DOCUMENT_VERSIONS_FILE, content)
+            files.write(self.folder / DOCUMENT_VERSIONS_FILE, msgspec.json.encode(merged))
         self.is_saved = True
 
 

@@ -15,6 +15,7 @@ from edge.ctl.output import terminal
 from edge.documents import Revocation, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
+from edge.trust.ledger import root_fingerprint
 from edge.units import KIB
 
 TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
@@ -110,7 +111,7 @@ def _join_file(
         floors["revocation"] = revocation.version
     return JoinFile(
         fleet=voucher.fleet,
-        root=fleet.context.anchor,
+        root=root_fingerprint(fleet.trusted_keys.root),
         hubs=hubs or tuple(hub.url for hub in fleet.trusted_keys.hubs),
         seed=seed,
         voucher=fleet.sign(voucher),
