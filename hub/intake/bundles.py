@@ -79,7 +79,7 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     """The verification results of a batch of signed documents, one for each document."""
 
     verdicts: tuple[Verdict, ...]
-    has_countersigned_token: bool = False
+    has_countersignature: bool = False
     """Whether a join token or a secret got other signatures, which leaves its digest unchanged."""
 
     @property
@@ -116,7 +116,7 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     def is_preparatory(self, deployments: Container[str]) -> bool:
         """Return whether the batch only has new documents of the kinds that precede a revision."""
         accepted = [each.document for each in self.accepted_documents]
-        is_all_new = len(accepted) == len(self.verdicts) > 0 and not self.has_countersigned_token
+        is_all_new = len(accepted) == len(self.verdicts) > 0 and not self.has_countersignature
         return is_all_new and all(
             isinstance(each, Node | Voters) or _is_unused_secret(each, deployments)
             for each in accepted
@@ -182,9 +182,7 @@ def verify_and_apply_documents(
             break
         if isinstance(verdict, Accepted):
             state.add_document(verdict)
-    return DocumentBatchResult(
-        verdicts=tuple(verdicts), has_countersigned_token=has_countersignature
-    )
+    return DocumentBatchResult(verdicts=tuple(verdicts), has_countersignature=has_countersignature)
 
 
 def accept_recovered_documents(

@@ -514,7 +514,7 @@ class StateWriter:
     def _after_bundle(self, bundle: DocumentBatchResult) -> None:
         """Queue the work that the accepted documents require."""
         self.queue.publish(*bundles.affected_nodes(bundle, self.state))
-        if bundle.has_countersigned_token:  # its digest is unchanged, so it seems to be published
+        if bundle.has_countersignature:  # its digest is unchanged, so it seems to be published
             self.queue.queue_forced_republish(*self.state.ledger.names)
         if bundle.has_device_enrolment:
             self.queue.decision_due.set()

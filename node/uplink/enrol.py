@@ -22,7 +22,6 @@ from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unrea
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, authority, judge
-from edge.trust.ledger import root_fingerprint
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi
@@ -116,8 +115,7 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     join token's permissions and expiry limit the harm of a leak. Raises `StoreError` if it cannot
     be deleted.
     """
-    roots = (ledger.anchor, *map(root_fingerprint, ledger.roots))
-    if join is None or join.fleet != ledger.fleet or join.root not in roots:
+    if join is None or join.fleet != ledger.fleet or not ledger.has_had_root(join.root):
         return False
     secret = path.resolve()  # delete the target, not a symlink
     if not secret.is_file():  # a pipe leaves nothing to delete

@@ -211,7 +211,7 @@ def test_no_handover_of_a_secret_that_a_restore_lost(admin, anna, bob, folder):
         assert as_pipeline(admin, command, *words).returncode == ExitCode.FAILURE
         assert "secret set shop/pw" in admin.edgectl(*words, code=ExitCode.FAILURE).stderr
     assert versions(admin)[0] == revision
-    assert "every device" not in admin.edgectl("secret", "sync").stderr
+    assert "every device" not in admin.edgectl("secret", "sync", code=1).stderr
     set_secret(admin, "five")
     admin.edgectl("apply", folder, "--scope", "south")
     wait_for_secret(admin, "five")

@@ -165,9 +165,9 @@ EXHAUSTIVE_PARTS = {
         ("edge/ctl/secrets", "edge/secret_rotation.py", "node/rollout", "hub/rollouts"),
     ),
     "handover": Part(
-        5,
-        "a deployment moves between operator scopes",
-        integration("handover"),
+        7,
+        "a deployment moves between operator scopes; operators leave",
+        integration("handover departures"),
         ("edge/trust", "edge/ctl/secrets"),
     ),
     "workloads": Part(

@@ -1,10 +1,23 @@
 """Sends devices the secrets and registry logins that they lack."""
 
+from collections.abc import Iterable
+
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.secrets import eligibility, login_recipients, registry_logins, targets
+from edge.ctl.secrets import (
+    eligibility,
+    login_recipients,
+    recipients,
+    registry_logins,
+    sealed,
+    sharing,
+    targets,
+)
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.inventory import StoredValue
+from edge.documents import Secret
+from edge.registry.access import login_secret_name
 from edge.text_utils import join_truncated
 
 
@@ -40,7 +53,9 @@ def sync_for_device(fleet: Fleet, name: str) -> None:
     problems = [f"cannot verify deployment {each}" for each in unverified]
     for part in parts:
         unset = [each for each in part.missing if name in part.sealed[each]]
-        problems += (f"{title} was never set" for title in targets.describe_missing(unset))
+        never_set = _never_set(fleet, unset)
+        problems += (f"{title} was never set" for title in targets.describe_missing(never_set))
+        problems += (f"{each} needs a countersignature" for each in unset if each not in never_set)
         problems += (f"{key}: {why[name]}" for key, why in part.denied.items() if name in why)
     if problems:
         raise CommandExit(ExitCode.FAILURE, join_truncated(problems, separator="; "))
@@ -52,9 +67,34 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
         fleet.submit(*result.documents)
     for note in approval.summarise_approvals(result.notes, result.approval_notes):
         fleet.ui.print_message(note)
-    for title, command in targets.describe_missing(result.missing).items():
+    for title, command in targets.describe_missing(_never_set(fleet, result.missing)).items():
         fleet.ui.print_message(f"secret {title} was never set; run `{command}`")
     return len(result.documents)
+
+
+def _never_set(fleet: Fleet, missing: Iterable[str]) -> list[str]:
+    """Leave out the values that only need a countersignature, which have their own warning."""
+    lapsed = (each.document for each in fleet.snapshot.rejected.values() if each.is_lapsed)
+    names = {each.name for each in lapsed if isinstance(each, Secret) and not each.is_removed}
+    return [name for name in missing if name not in names]
+
+
+def require_readable(fleet: Fleet, values: Iterable[StoredValue]) -> None:
+    """Raise if a deployment uses a value of which this machine accepts no operator's copy."""
+    verified = fleet.ledger.secrets
+    lost = [e for e in values if sealed.newest_secret_version(verified.get(e.name, {})) < e.version]
+    if not lost:
+        return
+    names = (*fleet.ledger.deployments, *unverified_deployments(fleet))
+    revisions = list(filter(None, map(fleet.snapshot.newest_revision, names)))
+    devices = fleet.snapshot.devices().values()
+    used = {name for each in revisions for name in recipients.usable_values(each, devices)}
+    logins = set(map(login_secret_name, login_recipients.registry_login_prefixes(revisions)))
+    # A login that only devices have may be a logout, which nothing could replace.
+    if needed := [e for e in lost if e.name in used or (e.name in logins and e.lapsed_operators)]:
+        problem = f"cannot send {sharing.format_titles(needed)} to new devices"
+        remedies = "; ".join(sorted({sharing.format_remedy(fleet, each) for each in needed}))
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {remedies}")
 
 
 def unverified_deployments(fleet: Fleet) -> list[str]:

@@ -126,11 +126,13 @@ def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
     return is_yes or (fleet.ui.is_interactive() and fleet.ui.confirm(QUESTION))
 
 
-def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> None:
-    """Sign a confirmed list, share the secrets, and report what is left. It is safe to repeat."""
+def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> bool:
+    """Sign a confirmed list, share the secrets, and report what is left. It is safe to repeat.
+
+    Returns whether the hub has stored the signatures on the secrets.
+    """
     name = takeover.operator
-    if takeover.count:
-        _sign(fleet, takeover)
+    is_stored = _sign(fleet, takeover) if takeover.count else True
     review, values = _fetch(fleet)
     sharing.share_secrets(fleet, key, values=values)
     for step in review.manual_steps(name, fleet.now()):
@@ -139,9 +141,10 @@ def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None)
     for other in _lapsed_operators(replace(review, open_tokens=frozenset()), values, fleet.now()):
         if other != name:
             fleet.ui.print_message(f"warning: also run `edgectl operator countersign {other}`")
+    return is_stored
 
 
-def _sign(fleet: Fleet, takeover: Takeover) -> None:
+def _sign(fleet: Fleet, takeover: Takeover) -> bool:
     review = takeover.review
     name = takeover.operator
     # First, or new machines would recognise the revoked devices of these tokens too.
@@ -156,8 +159,9 @@ def _sign(fleet: Fleet, takeover: Takeover) -> None:
     if any(each.result != "accepted" for each in results):
         advice = "upgrade edge-hub, and run the command again"
         fleet.ui.print_message(f"warning: the hub did not store the signed secrets; {advice}")
-        return
+        return False
     fleet.ui.print_message(f"signed {pluralise(takeover.count, 'document')}")
     if takeover.values:
         advice = "if that is a risk, replace them with `edgectl secret set`"
         fleet.ui.print_message(f"{name} may still know the values of secrets; {advice}")
+    return True

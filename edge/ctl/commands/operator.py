@@ -1,20 +1,21 @@
 """`edgectl operator`: manages who may sign deployments, where and until when."""
 
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 import msgspec
 
-from edge import documents
 from edge.api.nodes import NodeRow
-from edge.ctl.commands.countersign import countersign
+from edge.ctl.actions import takeover
+from edge.ctl.commands.countersign import close_tokens_option, countersign
 from edge.ctl.fleet import (
     approval,
-    countersigning,
     leftovers,
     mqtt_certificates,
     restricted_keys,
+    root_keys,
     trust_chain,
 )
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
@@ -24,12 +25,13 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.documents import Operator, RestrictedKey, Scope, Trust, kinds
+from edge.ctl.secrets import sharing
+from edge.documents import Operator, RestrictedKey, Scope, kinds
 from edge.errors import ConfigError, EdgeError
 from edge.health import signers
 from edge.sealing import SigningKey, can_seal, is_key
-from edge.text_utils import pluralise
-from edge.trust import succession
+from edge.text_utils import join_truncated, pluralise, without_advice
+from edge.trust import recovery
 
 root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 
@@ -87,6 +89,8 @@ def add(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Add operator NAME, or extend the expiry of NAME's key.
 
+    The secrets and registry logins of NAME's scope are encrypted for the key.
+
     --site, --label and --scope restrict NAME to some devices, and to workloads without host access.
 
     --host allows a restricted operator host folders, devices, network "host", capabilities, set-uid
@@ -132,14 +136,50 @@ def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: fl
     trust = fleet.trusted_keys
     version = fleet.store.next_document_version("trust")
     document = trust_chain.with_trusted_operator(trust, entry, version, now)
-    old_key = next((each.key for each in trust.operators if each.name == entry.name), entry.key)
-    signed = _find_leftovers(fleet, old_key) if old_key != entry.key else None
-    _publish(fleet, document, signer)
+    old = next((each for each in trust.operators if each.name == entry.name), entry)
+    if old.key == entry.key and old.seal != entry.seal:
+        advice = "create a new key with `edgectl key make` in a new context"
+        terminal.print_message(f"warning: secrets stay encrypted for the earlier --seal; {advice}")
+    signed = _find_leftovers(fleet, old.key) if old.key != entry.key else None
+    may_lose_access = old.key != entry.key or old.scope.name != entry.scope.name
+    if may_lose_access and _local_key(fleet) == old.key:
+        _share_secrets(fleet, document.operators)
+    root_keys.publish_key_list(fleet, document, signer)
+    if old.key != entry.key or entry.scope.name not in {"", old.scope.name}:
+        terminal.print_message(_takeover_advice(entry.name))
+    if old.key == entry.key or _local_key(fleet) != old.key:
+        _share_secrets(fleet, [entry])
     if signed is not None:
         _renew_revocation_list(fleet)
-        _warn_of_lapsed_documents(fleet, entry.name)
         for line in signed.lines():
             terminal.print_message(f"warning: the replaced key signed {line}")
+
+
+def _local_key(fleet: Fleet) -> str:
+    """Return this machine's public operator key, or "" if it has only the root key."""
+    return fleet.operator_public_key if (fleet.folder / OPERATOR_KEY_FILE).exists() else ""
+
+
+def _share_secrets(fleet: Fleet, operators: Sequence[Operator]) -> None:
+    """Encrypt the secrets for operators, or warn: changing operators needs only the root key."""
+    if not fleet.trusted_keys.hubs:
+        return
+    try:
+        sharing.share_secrets(fleet, operators=operators)
+        scope = fleet.local_operator.scope.name
+        if all(scope in {"", each.scope.name} for each in operators):
+            return
+        why = "your own key has a scope"
+    except EdgeError as error:
+        why = without_advice(str(error))
+    names = ", ".join(each.name for each in operators)
+    advice = "run `edgectl secret sync` as an operator who has the secrets"
+    terminal.print_message(f"warning: {advice}; cannot encrypt them all for {names}: {why}")
+
+
+def _takeover_advice(name: str) -> str:
+    command = f"`edgectl operator countersign {name}`"
+    return f"next, keep the devices and secrets of {name}: run {command} as a fleet-wide operator"
 
 
 def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
@@ -196,63 +236,121 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     "--revoke-tokens", is_flag=True, help="Revoke the operator's join tokens and devices."
 )
 @click.option("--delete-deployments", is_flag=True, help="Delete the operator's deployments.")
+@close_tokens_option
+@click.option("--yes", is_flag=True, help="Take over the listed documents without asking.")
 @root_key_option
 @global_options
-def remove(
+def remove(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     name: str,
     *,
     revoke_tokens: bool,
     delete_deployments: bool,
+    close_tokens: bool,
+    yes: bool,
     root_key: Path | None,
 ) -> None:
-    """Remove operator NAME.
+    """Remove operator NAME, and take over NAME's devices and secrets.
 
-    The operator's join tokens admit no more devices, and devices approved by the operator are no
-    longer approved for secrets. The operator's MQTT certificates, dashboard links and metrics
-    tokens stop working. Everything else that the operator signed stays in force and is listed, so
-    that you can remove it too.
+    Lists NAME's secrets, join tokens and device approvals, and signs them with your key if you
+    confirm; `edgectl operator countersign` can do that later. NAME's MQTT certificates, dashboard
+    links and metrics tokens stop working. NAME's deployments keep running.
     """
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
         if reader := _find_read_only(fleet, name):
             _publish_read_only(fleet, msgspec.structs.replace(reader, is_removed=True), root_key)
             return
-        version = fleet.store.next_document_version("trust")
-        trust = fleet.trusted_keys
-        document = trust_chain.without_trusted_operator(trust, name, version, time.time())
-        removed = next(each for each in trust.operators if each.name == name)
-        signed = _find_leftovers(fleet, removed.key)
-        certificates = [] if signed is None else _certificate_lines(fleet, removed)
-        _publish(fleet, document, signer)
-        terminal.print_message(f"{name} may no longer sign")
-        if signed is None:
-            if fleet.trusted_keys.hubs and (revoke_tokens or delete_deployments):
-                raise CommandExit(ExitCode.FAILURE, NO_KEY_FOR_CLEANUP_ERROR)
+        signed, certificates = _remove_key(fleet, name, signer, is_yes=yes)
+        is_taken_over = False
+        if signed is not None:
+            signed = _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
+            _renew_revocation_list(fleet)
+            is_taken_over = _offer_takeover(fleet, name, is_yes=yes, close_tokens=close_tokens)
+        elif fleet.trusted_keys.hubs and (revoke_tokens or delete_deployments):
+            raise CommandExit(ExitCode.FAILURE, NO_KEY_FOR_CLEANUP_ERROR)
+        for line in certificates:
+            terminal.print_message(line)
+        if is_taken_over or not fleet.trusted_keys.hubs:
             return
-        signed = _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
-        _renew_revocation_list(fleet)
-        _warn_of_lapsed_documents(fleet, name)
-        for line in (*certificates, *(f"{name} signed {each}" for each in signed.lines())):
-            terminal.print_message(f"  {line}")
-        _offer_undo(fleet, signed)
+        if yes:
+            problem = "the key is removed, but the takeover is incomplete"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}; {_takeover_advice(name)}")
+        if signed is not None:
+            for line in signed.lines():
+                terminal.print_message(f"{name} signed {line}")
+            _offer_undo(fleet, signed)
 
 
-def _warn_of_lapsed_documents(fleet: Fleet, former: str) -> None:
+def _remove_key(
+    fleet: Fleet, name: str, signer: SigningKey, *, is_yes: bool
+) -> tuple[RemovedOperatorResources | None, list[str]]:
+    """Stop trusting an operator; return what the key signed, and notes on MQTT certificates."""
+    trust = fleet.trusted_keys
+    can_confirm = is_yes or terminal.is_interactive()
+    current = next((each for each in trust.operators if each.name == name), None)
+    former = [each for each in fleet.ledger.operators.values() if each.name == name]
+    if current is None and former:  # as after an interruption
+        if not can_confirm:
+            raise ConfigError(f"{name} was already removed; {_takeover_advice(name)}")
+        terminal.print_message(f"{name} was already removed")
+        return _find_leftovers(fleet, former[-1].key), []
+    version = fleet.store.next_document_version("trust")
+    document = trust_chain.without_trusted_operator(trust, name, version, time.time())
+    removed = next(each for each in trust.operators if each.name == name)
+    usable = [each for each in recovery.signing_operators(trust) if each.expires_at > fleet.now()]
+    if usable == [removed]:
+        advice = "run `edgectl operator add` or `edgectl operator renew` first"
+        raise ConfigError(f"cannot remove operator {name!r}: no other operator can sign; {advice}")
+    if _local_key(fleet) == removed.key:
+        _share_secrets(fleet, document.operators)
+    _warn_of_sole_copies(fleet, removed, is_yes=is_yes)
+    signed = _find_leftovers(fleet, removed.key)
+    certificates = [] if signed is None else _certificate_lines(fleet, removed)
+    root_keys.publish_key_list(fleet, document, signer)
+    advice = ""
+    if trust.hubs and (signed is None or not can_confirm):
+        advice = f"; {_takeover_advice(name)}"
+    elif signed is not None:
+        again = f", and deploy {join_truncated(signed.deployments)} again unchanged"
+        advice = f"; next, check anything listed below{again if signed.deployments else ''}"
+    terminal.print_message(f"{name} may no longer sign{advice}")
+    return signed, certificates
+
+
+def _warn_of_sole_copies(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:
+    """Name the secrets that no other operator can decrypt. A thief must not block the removal."""
     try:
-        review = countersigning.fetch_for_review(fleet, countersigning.ALL_PREFIXES)
-    except EdgeError as error:  # the key is removed all the same
-        terminal.print_message(f"warning: cannot list what else {former} signed: {error}")
+        values = sharing.fetch_values(fleet) if _local_key(fleet) else []
+    except EdgeError:  # `_find_leftovers` reports it
         return
-    lapsed = sorted(succession.lapsed_documents(review.ledger, fleet.now()))
-    missed = review.missed_deletions.items()
-    for problem in (
-        *map(signers.lapsed_operator_problem, lapsed),
-        *(signers.missed_deletion_problem(name, devices) for name, devices in missed),
-    ):
+    operators = fleet.trusted_keys.operators
+    if sole := [v for v in values if [e for e in operators if v.copy_for(e.key)] == [leaving]]:
+        name = leaving.name
+        advice = f"{name} must run `edgectl secret sync` as an operator, or these values are lost"
+        titles = sharing.format_titles(sole)
+        terminal.print_message(f"warning: {advice}: nobody else can decrypt {titles}")
+        terminal.confirm_or_abort(f"Remove {name} anyway?", is_yes=is_yes)
+
+
+def _offer_takeover(fleet: Fleet, name: str, *, is_yes: bool, close_tokens: bool) -> bool:
+    """List what a removed operator signed; return whether it was confirmed and signed again."""
+    try:
+        takeover.require_permission(fleet)
+        listed = takeover.prepare(fleet, name, close_tokens=close_tokens)
+    except EdgeError as error:  # the key is removed all the same
+        terminal.print_message(f"warning: {_takeover_advice(name)} (this machine cannot: {error})")
+        return False
+    if takeover.confirm(fleet, listed, is_yes=is_yes) if listed.count else is_yes:
+        return takeover.complete(fleet, listed)
+    if listed.count:
+        terminal.print_message(f"none of these was signed; {_takeover_advice(name)}")
+    for deployment, devices in listed.review.missed_deletions.items():
+        problem = signers.missed_deletion_problem(deployment, devices)
         terminal.print_message(f"warning: {problem.summary}; run `{problem.advice}`")
-    for step in review.manual_steps(former, fleet.now()):
+    for step in listed.review.manual_steps(name, fleet.now()):
         terminal.print_message(f"warning: new machines reject {step}")
+    return False
 
 
 def _renew_revocation_list(fleet: Fleet) -> None:
@@ -264,7 +362,8 @@ def _renew_revocation_list(fleet: Fleet) -> None:
             text = f"{problem.summary}; {problem.advice}"
             terminal.print_message(f"warning: {text} (this machine cannot: {error})")
         else:
-            terminal.print_message("signed the revocation list again, with the same entries")
+            entries = ", ".join(sorted(fleet.ledger.gone | fleet.ledger.closed))
+            terminal.print_message(f"signed the revocation list again; still revoked: {entries}")
 
 
 def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
@@ -276,7 +375,7 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
     if not fleet.trusted_keys.hubs:
         return None
     why = "the cleanup needs another operator's key"
-    if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.operator_public_key != key:
+    if _local_key(fleet) not in {"", key}:
         try:
             ledger = fleet.snapshot.documents(
                 *DEVICE_DOCUMENT_PREFIXES, *kinds.SETTINGS_PREFIXES, "deployment/"
@@ -352,12 +451,18 @@ def list_operators(opts: GlobalOptions) -> None:
         (
             row.name,
             tables.format_time(row.expires_at),
-            tables.format_permission_scope(row.scope) if row.seal else "read-only",
+            _format_access(row),
             row.key,
         )
         for row in operators
     )
     opts.print_table(data, ("NAME", "EXPIRES", "SCOPE", "KEY"), rows)
+
+
+def _format_access(entry: Operator) -> str:
+    if recovery.is_entry_name(entry.name):
+        return "recovery file, cannot sign"
+    return tables.format_permission_scope(entry.scope) if entry.seal else "read-only"
 
 
 def _list_read_only(fleet: Fleet) -> list[Operator]:
@@ -401,15 +506,5 @@ def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
 
 def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
     """Fetch the fleet's newest list of trusted keys, and unlock the fleet's root key."""
-    if fleet.trusted_keys.hubs:
-        fleet.snapshot.trusted_keys()
+    root_keys.sync_key_lists(fleet)
     return fleet.root_key(path)
-
-
-def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
-    """Sign the fleet's list of trusted keys and submit it, or store it locally without a hub."""
-    sealed = documents.sign(document, signer)
-    if fleet.trusted_keys.hubs:
-        fleet.submit_signed_documents([document], [sealed])
-    else:
-        fleet.record_in_trust_store(sealed)

@@ -28,6 +28,7 @@ from edge.ctl.secrets import (
     recipients,
     removal,
     sealed,
+    sharing,
     targets,
     value_sources,
 )
@@ -318,19 +319,23 @@ def _wait_for_rotation(
 @approve_option
 @global_options
 def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
-    """Approve new devices and send them the secrets that they lack.
+    """Approve new devices, and send devices and operators the secrets that they lack.
 
     Without DEPLOYMENT, this covers every deployment that you have permission for. Exits with 1 if a
-    device did not get a secret that it needs.
+    device did not get a secret that it needs, or if a secret in use can no longer be read.
     """
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
+        # First, or a value that is set meanwhile would seem to be lost.
+        values = sharing.fetch_values(fleet, prefix=prefix)
         distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
+        sharing.share_secrets(fleet, values=values)
         parts, unverified = secret_actions.sync_secrets(distributor, deployment)
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
         for line in targets.describe_moved_holders(fleet.ledger, distributor.holders.members):
             terminal.print_message(line)
+        secret_actions.require_readable(fleet, values)
     _require_delivered(*parts)
     if not unverified and not any(part.documents or part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")

@@ -83,6 +83,8 @@ class Snapshot:
         """Document name → why the hub's newest version failed verification."""
         self.boxes: dict[str, Secret] = {}
         """Secret name → the copy of the secret that is encrypted for this machine's operator."""
+        self.box_signers: dict[str, frozenset[str]] = {}
+        """Secret name → the keys that signed the hub's envelope of that copy."""
         self._source = source
         self._store = store
         self._notify = notify
@@ -282,6 +284,7 @@ class Snapshot:
             return None
         if box.recipient == f"operator:{self._source.operator_public_key}":
             self.boxes[box.name] = box
+            self.box_signers[box.name] = verdict.signers
             if box.is_removed:
                 del self.boxes[box.name]
         return None

@@ -11,11 +11,11 @@ from contextlib import suppress
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import secret_values, trust
+from edge import secret_values
 from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import recipients, sealed, targets
+from edge.ctl.secrets import recipients, sealed, sharing, targets
 from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility, ValueRecipients
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Node, Secret
@@ -346,7 +346,7 @@ class SecretDistributor(Struct, kw_only=True):
         if box is None:
             problem = f"cannot decrypt secret {name}: {NO_OWN_COPY}"
             raise TrustError("not-sealed-to-us", f"{problem}; {NO_OWN_COPY_HINT}")
-        value = trust.open_secret(box, fleet.operator_key.opener, fleet.ledger)
+        value = sharing.decrypt_own_copy(fleet, box)
         return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
 
 

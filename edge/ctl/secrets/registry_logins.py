@@ -15,7 +15,7 @@ from edge import trust
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.registry.resolver import BackgroundTask
-from edge.ctl.secrets import login_recipients, sealed
+from edge.ctl.secrets import login_recipients, sealed, sharing
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment
@@ -124,7 +124,7 @@ def share_registry_login(
     login = _decrypt(fleet, name)
     if login is None or login.is_logged_out:
         return SecretChanges()
-    data = access.encode_registry_access(login)
+    data = sharing.decrypt_own_copy(fleet, box)
     scope = box.scope
     value = PlainSecret(fleet=box.fleet, name=name, version=box.version, content=data, scope=scope)
     eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)

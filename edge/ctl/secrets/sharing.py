@@ -1,7 +1,7 @@
 """Encrypts the stored secrets and registry logins for the operators who lack a copy.
 
-A value keeps its version, so no device notices. What a lapsed key signed is never used here: see
-`edge.ctl.actions.takeover`.
+A value keeps its version, so no device notices. What a lapsed key signed is shared only after
+`edge.ctl.actions.takeover` has listed and signed it.
 """
 
 from collections.abc import Iterable
@@ -19,7 +19,7 @@ from edge.documents import Operator, Secret, Trust, codec
 from edge.errors import TrustError
 from edge.registry import access
 from edge.sealing import Opener
-from edge.trust import Ledger, recovery
+from edge.trust import Ledger, recovery, succession
 
 
 class DecryptionKey(Struct, frozen=True, kw_only=True):
@@ -36,11 +36,30 @@ def fetch_values(fleet: Fleet, ledger: Ledger | None = None, prefix: str = "") -
     signatures = fleet.store.signatures
     listing = signatures.check_ahead(fleet.hub.list_signed_documents(f"secret/{prefix}"))
     verdicts = (signatures.verify(data, ledger, None) for data in listing)
-    lists = (e for e in map(codec.parse_unverified, fleet.store.chain) if isinstance(e, Trust))
-    history = {(e.key, e.scope.name): e for key_list in lists for e in key_list.operators}
-    values = inventory.newest_values(verdicts, ledger, history.values(), fleet.now())
+    values = inventory.newest_values(verdicts, ledger, _operator_history(fleet), fleet.now())
     scope = fleet.local_operator.scope.name
     return [each for each in values if scope in {"", each.scope}]
+
+
+def _operator_history(fleet: Fleet) -> list[Operator]:
+    """Return an entry for each scope that an operator's key has ever had."""
+    lists = (e for e in map(codec.parse_unverified, fleet.store.chain) if isinstance(e, Trust))
+    entries = {(e.key, e.scope.name): e for key_list in lists for e in key_list.operators}
+    return list(entries.values())
+
+
+def decrypt_own_copy(fleet: Fleet, box: Secret) -> bytes:
+    """Decrypt one of the snapshot's copies to pass it on; warn if its signer has lapsed since."""
+    ledger = fleet.ledger
+    signers = fleet.snapshot.box_signers.get(box.name, frozenset({fleet.operator_public_key}))
+    if operator := succession.lapsed_operator(ledger, signers, fleet.now()):
+        problem = f"using {box.name}, which a former or expired key of {operator} signed"
+        advice = f"run `edgectl operator countersign {operator}`, or set it again"
+        fleet.ui.print_message(f"warning: {problem}; {advice}")
+    is_scoped = box.scope and all(
+        e.scope.name for e in _operator_history(fleet) if e.key in signers
+    )
+    return trust.open_secret(box, fleet.operator_key.opener, ledger, signers if is_scoped else None)
 
 
 def share_secrets(

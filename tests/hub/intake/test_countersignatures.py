@@ -1,4 +1,4 @@
-"""The hub stores a countersignature on a lapsed operator's join token."""
+"""The hub stores a countersignature on a lapsed operator's join token or secret."""
 
 import pytest
 
@@ -71,8 +71,9 @@ def test_new_machines_accept_the_token_but_it_admits_no_device(hub):
         succession.countersign(TOKEN, STRANGER),
         succession.countersign(TOKEN, SCOPED),
         signed(builders.voucher(), NEXT),
+        succession.adopt_token(TOKEN, SCOPED),
     ],
-    ids=["stranger", "other scope", "creator's signature dropped"],
+    ids=["stranger", "other scope", "creator's signature dropped", "adopted by another scope"],
 )
 def test_ignores_other_signatures(hub, data):
     assert isinstance(hub.submit(data), Known)
@@ -89,6 +90,39 @@ def test_a_token_outlives_any_number_of_operators(hub):
         assert isinstance(hub.submit(data), Accepted)
     hub.restart()
     assert isinstance(hub.verify_token_on_a_new_machine(), Accepted)
+
+
+def test_an_adopted_token_admits_devices_and_cannot_be_replaced_by_a_replay(hub):
+    adopted = succession.adopt_token(TOKEN, NEXT)
+    assert isinstance(hub.submit(adopted), Accepted)
+    hub.restart()
+    for replayed in (TOKEN, COUNTERSIGNED):
+        assert bundles.to_api_result(hub.submit(replayed)).envelope == adopted.decode()
+    assert isinstance(hub.verify_token_on_a_new_machine(), Accepted)
+    assert isinstance(hub.submit(LATECOMER), Accepted)
+
+
+def test_a_closed_token_stays_closed_when_its_countersigner_leaves(hub):
+    assert list(succession.adoptable_tokens(hub.state.ledger, NOW))
+    hub.submit(COUNTERSIGNED, signed(builders.trusted(3, operators=(builders.operator("third"),))))
+    assert not list(succession.adoptable_tokens(hub.state.ledger, NOW))
+
+
+@pytest.mark.parametrize(
+    "lapse", [*LAPSES.values(), (builders.operator(scope=Scope(name="south")),)]
+)
+def test_a_secret_gets_another_signature_only_if_it_needs_and_deserves_it(lapse):
+    hub = Hub()
+    secret = builders.secret("web/pw", N1)
+    everyone = builders.trusted(2, operators=(builders.operator(), *OTHERS))
+    hub.submit(TRUST, signed(everyone), signed(secret))
+    assert isinstance(hub.submit(signed(secret, NEXT)), Known)
+    hub.submit(signed(builders.trusted(3, operators=(*lapse, *OTHERS))))
+    assert isinstance(hub.submit(signed(secret, SCOPED)), Known)
+    assert isinstance(hub.submit(signed(secret, NEXT)), Accepted)
+    hub.submit(signed(secret))
+    hub.restart()
+    assert hub.state.cache.get(secret.stream).envelope == signed(secret, NEXT)
 
 
 def test_revoked_devices_need_no_countersignature(hub):
