@@ -81,7 +81,7 @@ def client_context(
 
 def identified_context(ca_pem: bytes, certificate: bytes, key: bytes) -> ssl.SSLContext:
     """Return a `client_context` for mutual TLS, from an in-memory PEM and key."""
-    with _in_memory(certificate + b"\n" + key) as path:
+    with in_memory_file(certificate + b"\n" + key) as path:
         return client_context(ca_pem, path)
 
 
@@ -251,7 +251,7 @@ def _validity_error(side: str, verb: str, boundary: float, moment: float) -> Tru
 
 
 @contextmanager
-def _in_memory(content: bytes) -> Iterator[str]:
+def in_memory_file(content: bytes) -> Iterator[str]:
     descriptor = os.memfd_create("tutti-tls", os.MFD_CLOEXEC)
     try:
         os.write(descriptor, content)

@@ -185,6 +185,8 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
     if config.database:
         info["hubs"] = _list_hubs(options, config, meta)
     _print_info(options, config, info)
+    if code and info["fleet"]:
+        print(f"adopt the hub's new keys with: {_adopt_command(config, info)}", file=sys.stderr)
     return 0
 
 
@@ -252,11 +254,13 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     """Back up the database, keys and settings; works while the hub is running."""
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
+    from hub.keys import identity
     from hub.series import backup as series_backup
     from hub.series.database import METRICS_FILE
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
+    identity.check_rekey_finished(config.state)
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
     print(f"wrote {options.file}; keep it secret: it has the hub's private keys", file=sys.stderr)
     if options.blobs:
@@ -311,6 +315,32 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
         message += "; any fleet data already in PostgreSQL was left unchanged"
     start = settings.format_edge_hub_command("run", config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
+    return 0
+
+
+@_needs_hub
+def _rekey(options: argparse.Namespace, config: Settings) -> int:
+    from edge.install.runner import ask_for_confirmation
+    from hub import daemon, rekey
+    from hub.keys import identity
+    from hub.store import backup
+
+    if _is_running(config):
+        raise ConfigError("cannot replace the keys of a running hub: stop it first")
+    config = _with_url(config, ())
+    code = secrets.token_urlsafe(ONE_TIME_CODE_BYTES)
+    with daemon.lock_state_folder(config.state):
+        try:
+            print(rekey.WARNING, file=sys.stderr)
+            if not (options.yes or ask_for_confirmation("Replace the hub's keys?")):
+                return EXIT_FAILURE
+            revoked = rekey.replace_keys(config, daemon.host_names(config), code, time.time())
+        finally:
+            backup.chown_to_folder_owner(config.state)
+    info = _hub_info(config, identity.server_cert_fingerprint(identity.load(config.state)), code)
+    _print_fields(options, info)
+    steps = rekey.describe_next_steps(config, _adopt_command(config, info))
+    print("replaced the hub's keys; next:", steps, *revoked, sep="\n", file=sys.stderr)
     return 0
 
 
@@ -420,18 +450,27 @@ def _hub_info(config: Settings, fingerprint: str, code: str) -> dict[str, object
     }
 
 
-def _print_info(options: argparse.Namespace, config: Settings, info: dict[str, object]) -> None:
+def _print_fields(options: argparse.Namespace, info: dict[str, object]) -> None:
     if options.o == "json":
         print(json.dumps(info))
         return
     for key, value in info.items():
         print(f"{key:12} {('yes' if value else 'no') if isinstance(value, bool) else value}")
-    if not info.get("fleet"):
+
+
+def _adopt_command(config: Settings, info: dict[str, object]) -> str:
+    return f"edgectl hub adopt {shlex.quote(config.url)} --fingerprint {info['fingerprint']}"
+
+
+def _print_info(options: argparse.Namespace, config: Settings, info: dict[str, object]) -> None:
+    _print_fields(options, info)
+    if options.o != "json" and not info.get("fleet"):
         proof = f"--fingerprint {info['fingerprint']}"
         url = shlex.quote(config.url)
         init_command = f"edgectl fleet init NAME --hub {url} {proof} --site SITE"
         print(
-            f"adopt it with: edgectl hub adopt {url} {proof}\n"
+            "run edgectl on your own machine, so that the fleet's keys never reach the hub\n"
+            f"adopt it with: {_adopt_command(config, info)}\n"
             f"or create a fleet with it: {init_command}\n"
             "devices will connect to the address in that command; to use another "
             "address or a host name, run the hub with --url https://NAME:PORT",
@@ -453,6 +492,7 @@ COMMANDS = {
     "test-alert": _test_alert,
     "backup": _backup,
     "restore": _restore,
+    "rekey": _rekey,
     "certificate": _certificate,
     "pass-on": _pass_on,
     "broker": _broker,

@@ -40,7 +40,7 @@ from hub.blobs.store import BlobStore
 from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard.service import DashboardService
-from hub.intake import adoption
+from hub.intake import adoption, certificates
 from hub.intake.writer import StateWriter
 from hub.keys import identity
 from hub.leader_election.candidate import LeaderCandidate, LeaderContext
@@ -71,6 +71,7 @@ REPORT_FLUSH_INTERVAL = 1.0
 SCHEDULER_IDLE_TO_BUSY_RATIO = 2.0
 """The pause after each scheduler run, as a multiple of that run's duration."""
 RETRY_DELAY = 1.0
+CROSS_CERTS_CHECK_INTERVAL = 10.0
 
 
 def log(text: str) -> None:
@@ -110,7 +111,7 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leader: LeaderContex
         hub_keys = identity.load(settings.state)
         if (meta := store.meta()).get(connect.DB_STATUS_META_KEY):
             connect.check_database_belongs_to_hub(store.engine.name, meta, hub_keys.key.public)
-        hub_keys = identity.renew_server_certificate(hub_keys, _host_names(settings), time.time())
+        hub_keys = identity.renew_server_certificate(hub_keys, host_names(settings), time.time())
         lifetime = settings.certificate_days * DAY
         writer = StateWriter(hub_keys, database, time.time, lifetime)
         writer.blobs = BlobStore(writer.blobs.folder, settings.blobs_max)
@@ -268,26 +269,28 @@ async def _renewal_loop(writer: StateWriter, settings: Settings, context: ssl.SS
     to the certificate at once, because devices will connect to it.
     """
     due = writer.queue.certificate_due
+    intermediates = b""
     while True:
-        await wait_for_event(due, DAY)
+        await wait_for_event(due, CROSS_CERTS_CHECK_INTERVAL if intermediates else DAY)
         due.clear()
-        names = _host_names(settings) + signed_host_names(writer.state)
+        names = host_names(settings) + signed_host_names(writer.state)
         writer.identity = identity.renew_server_certificate(writer.identity, names, time.time())
-        identity.load_server_certificate(context, writer.identity)
+        intermediates = certificates.needed_cross_certificates(writer.identity, writer.state)
+        identity.load_server_certificate(context, writer.identity, intermediates)
         writer.queue.access_due.set()
         await _try_step(lambda: writer.database.delete_expired_certificates(time.time()))
 
 
-def _host_names(settings: Settings) -> tuple[str, ...]:
+def host_names(settings: Settings) -> tuple[str, ...]:
     """Return the host names and current IP addresses for the hub's TLS certificate."""
     local = addresses.addresses_by_preference(netlink.read_network_state())
     return settings.certificate_names(local)
 
 
 def signed_host_names(state: HubState) -> tuple[str, ...]:
-    """Return this hub's host names and addresses, as signed with the fleet's root key."""
-    hubs = state.ledger.trust.hubs if state.ledger.trust else ()
-    urls = [url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)]
+    """Return this hub's host names and addresses in the fleet's key list, including spare ones."""
+    hubs = state.ledger.trust.hubs if state.ledger.trust and state.is_trusted_by_fleet else ()
+    urls = [url for hub in hubs for url in (hub.url, hub.broker)]
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))
 
 

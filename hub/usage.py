@@ -52,6 +52,10 @@ def parser() -> argparse.ArgumentParser:
         help="keep dashboard links, metrics tokens and MQTT certificates valid (default: revoke "
         "them); safe only if you have not revoked any since the backup was made",
     )
+    rekey = add(
+        "rekey", help="replace the hub's keys and CA, keeping its data; stop all hubs first"
+    )
+    rekey.add_argument("--yes", action="store_true", help="skip the confirmation")
     certificate = add("certificate", help="install the TLS certificate for the dashboard")
     certificate.add_argument("chain", type=Path, help="certificate chain (PEM)")
     certificate.add_argument("key", type=Path, help="private key (PEM)")
@@ -64,7 +68,7 @@ def parser() -> argparse.ArgumentParser:
     upgrade.set_defaults(log_level=None)
     install, uninstall = _add_install(commands)
     configurable = [init, run, status, broker, test_alert, backup, restore]
-    configurable += [certificate, pass_on, move, install]
+    configurable += [rekey, certificate, pass_on, move, install]
     for command in configurable:
         for name, text in SETTING_FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)

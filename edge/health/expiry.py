@@ -20,7 +20,7 @@ TOKEN_PREFIX = "token "  # noqa: S105 - the start of an alert's subject
 SERVER_CERTIFICATE_ADVICE = {
     "external broker": "on the hub: edge-hub broker FOLDER; restart the broker with the new files",
     "shared dashboard": "renew it, then on the hub: edge-hub certificate CHAIN KEY",
-    "fleet CA": "set up a hub with a new CA, and enrol the devices there",
+    "fleet CA": "on the stopped hub: edge-hub rekey; start it, then run `edgectl hub adopt`",
 }
 
 

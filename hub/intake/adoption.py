@@ -3,13 +3,17 @@
 A hub belongs to no fleet until it accepts its first batch of trust documents (versions of the
 fleet's signed list of operator and hub keys). The batch must
 
-- start with a document whose root key was given to ``edge-hub init --root``, or come with the
+- contain a document whose root key was given to ``edge-hub init --root``, or come with the
   one-time code that ``edge-hub init`` printed;
 - be a valid chain, with each version signed as `edge.trust` requires;
 - end with a document that names this hub's key and carries this hub's CA.
 
 The adopting operator may also send the keys of a lost hub. The documents then name those keys, and
 this hub replaces that one (`hub.keys.identity`).
+
+After ``edge-hub rekey``, the batch must continue the stored chain, and always needs the code. The
+stored chain may be from an old backup and name a stolen root key, whose thief could otherwise adopt
+the hub and be sent its new keys.
 
 The code works only once. A rejected batch changes nothing.
 """
@@ -21,7 +25,7 @@ from msgspec import Struct
 
 from edge.documents import Trust, codec
 from edge.errors import WireError
-from edge.trust import Accepted, Ledger, Refused, hubkeys, judge
+from edge.trust import Accepted, Ledger, Refused, hubkeys, judge, root_history
 from edge.trust.ledger import root_fingerprint
 from hub.store.state import FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY
 
@@ -41,12 +45,14 @@ class AttachHubRequest(Struct, frozen=True, kw_only=True):
 
 
 class HubAwaitingFleet(Struct, frozen=True, kw_only=True):
-    """A hub that belongs to no fleet yet: its public key, CA and settings from `edge-hub init`."""
+    """A hub that no fleet trusts yet: its public key, CA and settings from `edge-hub init`."""
 
     key: str
     ca: str
     """The hub's CA certificate as PEM, or "" if it replaces a lost hub and will use that CA."""
     meta: Mapping[str, str]
+    stored_chain: Sequence[bytes] = ()
+    """The key lists in the database of a rekeyed hub."""
 
 
 class AttachHubResult(Struct, frozen=True, kw_only=True):
@@ -72,15 +78,22 @@ def attach_hub_to_fleet(
     request: AttachHubRequest, hub: HubAwaitingFleet
 ) -> AttachHubResult | Refused:
     """Verify a request to attach this hub to a fleet; return the result or the refusal."""
-    first = _parse_first(request.envelopes)
+    first = _parse_first(hub.stored_chain or request.envelopes)
     if isinstance(first, Refused):
         return first
     anchor = root_fingerprint(first.root)
-    if refused := _check_authorised(anchor, request.code, hub.meta):
+    root = hub.meta.get(META_ROOT_FINGERPRINT, "")
+    if not root and (refused := _check_code(request.code, hub.meta)):
         return refused
     ledger = Ledger(fleet=first.fleet, anchor=anchor, counts_uses=True)
+    for data in hub.stored_chain:
+        if isinstance(verdict := judge(data, ledger, None), Accepted):
+            ledger.record(verdict)
+    stored_version = ledger.trust.version if ledger.trust else 0
     chain: list[Accepted] = []
     for data in request.envelopes:
+        if isinstance(sent := _parse_first([data]), Trust) and sent.version <= stored_version:
+            continue
         verdict = judge(data, ledger, request.now)
         if isinstance(verdict, Refused):
             return verdict
@@ -88,6 +101,8 @@ def attach_hub_to_fleet(
             return _refused("the request may contain only trust documents (signed key lists)")
         ledger.record(verdict)
         chain.append(verdict)
+    if root and root not in root_history.fingerprints(ledger):
+        return _refused(f"the fleet's root key is {anchor}, but this hub expects {root}")
     return _check_names_hub(ledger, hub) or AttachHubResult(ledger=ledger, chain=tuple(chain))
 
 
@@ -104,11 +119,7 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
     return _refused("this hub belongs to no fleet yet; run `edgectl hub adopt` first")
 
 
-def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
-    if root := meta.get(META_ROOT_FINGERPRINT):
-        if anchor == root:
-            return None
-        return _refused(f"the fleet's root key is {anchor}, but this hub expects {root}")
+def _check_code(code: str, meta: Mapping[str, str]) -> Refused | None:
     expected = meta.get(META_ADOPTION_CODE, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None

@@ -164,9 +164,10 @@ class StateWriter:
         except WireError as error:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
-            if self.state.ledger.trust is None:
+            is_new = self.state.ledger.trust is None
+            if is_new or self.one_time_setup_code:  # a rekeyed hub has a code too
                 request = AttachHubRequest(envelopes=envelopes, code=code, now=self.clock())
-                if keys:
+                if keys and is_new:
                     return await self._replace_lost_hub(request, keys)
                 return await self._adopt(request)
             schema = sender.schema or schemas.newest_schema()
@@ -410,7 +411,10 @@ class StateWriter:
 
     async def _adopt(self, request: AttachHubRequest) -> BatchResponse:
         hub = adoption.HubAwaitingFleet(
-            key=self.identity.key.public, ca=self.identity.ca_pem.decode(), meta=self._meta
+            key=self.identity.key.public,
+            ca=self.identity.ca_pem.decode(),
+            meta=self._meta,
+            stored_chain=[each.envelope for each in self.state.cache.trust],
         )
         adopted = adoption.attach_hub_to_fleet(request, hub)
         if isinstance(adopted, Refused):

@@ -15,6 +15,7 @@ Keys and serial numbers come from the system's random generator; time is an argu
 """
 
 import ipaddress
+import os
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
@@ -25,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
-from edge import names
+from edge import names, tls
 from edge.errors import ConfigError
 from edge.tls import Validity
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
@@ -41,6 +42,7 @@ DISCONNECT_CERT_BACKDATING = DAY  # the broker's clock may be behind the hub's
 BROKER_TEST_CN_PREFIX = "probe."  # no device name has a dot
 BROKER_TEST_CERT_LIFETIME = 600.0  # seconds
 P256_PRIVATE_KEY_BYTES = 32  # of a private key of curve P-256
+SERIAL_BYTES = 19  # X.509 allows 20, including the sign
 CLIENT_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH
 SERVER_AUTH_OID = ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -79,18 +81,36 @@ def private_key_from_scalar(secret: bytes) -> bytes:
         raise ConfigError("cannot use the CA key: it is not a valid P-256 key") from error
 
 
-def create_ca_certificate(key_pem: bytes, fleet: str, now: float) -> bytes:
+def create_ca_certificate(
+    key_pem: bytes, fleet: str, now: float, serial_prefix: bytes = b""
+) -> bytes:
     """Return a self-signed CA certificate for a fleet."""
     key = _p256(key_pem)
     subject = _common_name(f"Tutti CA {_valid_name(fleet, 'fleet')}")
     validity = Validity(not_before=CA_VALID_FROM, not_after=max(now, CA_VALID_FROM) + CA_LIFETIME)
-    builder = _builder(subject, subject, key.public_key(), validity)
+    serial = int.from_bytes(serial_prefix + os.urandom(SERIAL_BYTES - len(serial_prefix)))
+    return _pem(_ca_builder(subject, key, validity, serial).sign(key, hashes.SHA256()))
+
+
+def cross_sign(old: CertificateAuthority, new: CertificateAuthority) -> bytes:
+    """Return the certificate through which a client of the old CA trusts the new CA's servers.
+
+    Both CAs must have the same name: only then does a path length of 0 allow it (RFC 5280, 6.1).
+    """
+    validity = tls.validity(_pem(new.certificate))
+    builder = _ca_builder(new.certificate.subject, new.key, validity)
+    return _signed(old, builder.add_extension(_issuer_id(old), critical=False))
+
+
+def _ca_builder(
+    name: x509.Name, key: ec.EllipticCurvePrivateKey, validity: Validity, serial: int = 0
+) -> x509.CertificateBuilder:
+    builder = _builder(name, name, key.public_key(), validity, serial)
     constraints = x509.BasicConstraints(ca=True, path_length=0)
-    return _pem(
+    return (
         builder.add_extension(constraints, critical=True)
         .add_extension(_key_usage(ca=True), critical=True)
         .add_extension(_key_id(key.public_key()), critical=False)
-        .sign(key, hashes.SHA256())
     )
 
 
@@ -229,7 +249,7 @@ def _leaf(
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: PublicKey, validity: Validity
+    subject: x509.Name, issuer: x509.Name, key: PublicKey, validity: Validity, serial: int = 0
 ) -> x509.CertificateBuilder:
     if validity.not_before >= validity.not_after:
         raise ConfigError("cannot issue a certificate that expires before it starts")
@@ -238,7 +258,7 @@ def _builder(
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
-        .serial_number(x509.random_serial_number())
+        .serial_number(serial or x509.random_serial_number())
         .not_valid_before(_utc(validity.not_before))
         .not_valid_after(_utc(validity.not_after))
     )

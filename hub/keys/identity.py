@@ -1,7 +1,7 @@
 """The hub's own keys and certificates in its state folder, and their use for TLS.
 
-- ``hub.key``, ``ca.key`` and ``server.key`` are created once by ``edge-hub init`` and
-  never rotated. ``server.pem`` is reissued when its hosts change or it nears expiry.
+- ``hub.key``, ``ca.key`` and ``server.key`` are created by ``edge-hub init``, and replaced only by
+  ``edge-hub rekey``. ``server.pem`` is reissued when its hosts change or it nears expiry.
 - The hub's client certificate for the broker is created at each start and never written
   to disk.
 - A missing or damaged file raises a `ConfigError` that names it: with new keys, the hub
@@ -10,16 +10,18 @@
 
 import os
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from edge import files, sealing, tls
-from edge.errors import ConfigError
+from edge.errors import ConfigError, StoreError
 from edge.sealing import SEED_BYTES, SigningKey
 from edge.tls import Validity
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.trust.hubkeys import HubKeys
+from edge.trust.rekeying import REKEYED_SERIAL_PREFIX
 from edge.units import DAY
 from hub.keys import authority
 from hub.keys.authority import CertificateAuthority
@@ -27,12 +29,21 @@ from hub.keys.enrolment import IssuedCertificate
 from hub.settings import format_edge_hub_command
 
 HUB_KEY_FILE = "hub.key"
+PENDING_KEY_FILE = "hub.key.pending"
+"""The next signing key, while ``edge-hub rekey`` is unfinished."""
 CA_KEY_FILE = "ca.key"
 CA_CERT_FILE = "ca.pem"
 SERVER_KEY_FILE = "server.key"
 SERVER_CERT_FILE = "server.pem"
 SERVER_HOSTS_FILE = "server.hosts"
+CROSS_CERTS_FILE = "cross.pem"
+"""After a rekey: each CA's certificate from the CA before it, newest first.
+
+A 0.1.0 device receives key lists only from the broker, so it must trust the new CA beforehand.
+"""
+CROSS_CERTS_MAX = 4
 IDENTITY_FILES = (
+    CROSS_CERTS_FILE,
     CA_KEY_FILE,
     CA_CERT_FILE,
     SERVER_KEY_FILE,
@@ -66,6 +77,7 @@ class HubIdentity:
     ca_pem: bytes
     server_key: bytes = field(repr=False)
     server: bytes
+    cross_certificates: bytes = b""
 
 
 def hub_identity_exists(folder: Path) -> bool:
@@ -77,9 +89,33 @@ def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
     """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
     if hub_identity_exists(folder):
         raise ConfigError(f"{folder} already contains a hub; move the folder aside to start over")
+    _write_certificates(folder, b"", hosts, now)
+
+
+def replace_certificates(
+    folder: Path, old: Mapping[str, bytes], hosts: Sequence[str], now: float
+) -> None:
+    """Replace the CA and the server's key and certificate, which keeps its earlier hosts.
+
+    ``old`` has the contents of the files that the devices trust, by name.
+    """
+    all_hosts = tuple(dict.fromkeys((*hosts, *_read_hosts(folder))))[:CERTIFICATE_HOSTS_MAX]
+    _write_certificates(folder, REKEYED_SERIAL_PREFIX, all_hosts, now)
+    new_ca = authority.load_ca(_read(folder / CA_CERT_FILE), _read(folder / CA_KEY_FILE))
+    chain: list[bytes] = []
+    with suppress(ConfigError, KeyError):  # a damaged CA must not prevent its replacement
+        old_ca = authority.load_ca(old[CA_CERT_FILE], old[CA_KEY_FILE])
+        earlier = old.get(CROSS_CERTS_FILE, b"").split(b"\n\n")
+        chain = [authority.cross_sign(old_ca, new_ca).strip(), *filter(None, earlier)]
+    files.write(folder / CROSS_CERTS_FILE, b"".join(e + b"\n\n" for e in chain[:CROSS_CERTS_MAX]))
+
+
+def _write_certificates(
+    folder: Path, serial_prefix: bytes, hosts: Sequence[str], now: float
+) -> None:
     ca_key = authority.generate_key()
     server_key = authority.generate_key()
-    ca_pem = authority.create_ca_certificate(ca_key, "hub", now)
+    ca_pem = authority.create_ca_certificate(ca_key, "hub", now, serial_prefix)
     ca = authority.load_ca(ca_pem, ca_key)
     for name, content in (
         (CA_KEY_FILE, ca_key),
@@ -101,6 +137,40 @@ def write_signing_key(folder: Path, key: SigningKey | None = None) -> HubIdentit
     seed = (key or generate_signing_key()).seed
     files.write(folder / HUB_KEY_FILE, sealing.to_text(seed).encode())
     return load(folder)
+
+
+def read_signing_key(path: Path) -> SigningKey:
+    try:
+        return SigningKey(sealing.from_text(_read(path).decode().strip()))
+    except ValueError as error:
+        raise ConfigError(_damaged_message(path)) from error
+
+
+def pending_signing_key(folder: Path) -> SigningKey | None:
+    path = folder / PENDING_KEY_FILE
+    return read_signing_key(path) if path.exists() else None
+
+
+def begin_rekey(folder: Path) -> SigningKey:
+    """Save the next signing key. An interrupted run's is kept: the database may name it already."""
+    key = pending_signing_key(folder) or generate_signing_key()
+    files.write(folder / PENDING_KEY_FILE, sealing.to_text(key.seed).encode())
+    return key
+
+
+def finish_rekey(folder: Path) -> None:
+    try:
+        (folder / PENDING_KEY_FILE).replace(folder / HUB_KEY_FILE)
+        files.sync_folder(folder)
+    except OSError as error:
+        raise StoreError(f"cannot write {folder / HUB_KEY_FILE}: {error.strerror}") from error
+
+
+def check_rekey_finished(folder: Path) -> None:
+    """Raise `ConfigError` if the folder may have a mix of old and new keys."""
+    if (folder / PENDING_KEY_FILE).exists():
+        rekey = format_edge_hub_command("rekey", folder)
+        raise ConfigError(f"the change of the hub's keys was interrupted; run `{rekey}` again")
 
 
 def export_keys(identity: HubIdentity) -> HubKeys:
@@ -132,18 +202,17 @@ def import_keys(folder: Path, hub_keys: HubKeys, ca: str) -> None:
 
 def load(folder: Path) -> HubIdentity:
     """Load the identity from ``folder``; raise `ConfigError` if it is damaged."""
+    check_rekey_finished(folder)
+    cross_certificates = files.read(folder / CROSS_CERTS_FILE, at_most=IDENTITY_FILE_MAX_BYTES)
     ca_pem = _read(folder / CA_CERT_FILE)
-    try:
-        key = SigningKey(sealing.from_text(_read(folder / HUB_KEY_FILE).decode().strip()))
-    except ValueError as error:
-        raise ConfigError(_damaged_message(folder / HUB_KEY_FILE)) from error
     return HubIdentity(
         folder=folder,
-        key=key,
+        key=read_signing_key(folder / HUB_KEY_FILE),
         ca=authority.load_ca(ca_pem, _read(folder / CA_KEY_FILE)),
         ca_pem=ca_pem,
         server_key=_read(folder / SERVER_KEY_FILE),
         server=_read(folder / SERVER_CERT_FILE),
+        cross_certificates=cross_certificates or b"",
     )
 
 
@@ -157,15 +226,14 @@ def renew_server_certificate(
     hosts stay in the certificate, because devices may still use a moved hub's old address
     (`edge-hub pass-on`).
     """
-    path = identity.folder / SERVER_HOSTS_FILE
-    current = (files.read(path, at_most=IDENTITY_FILE_MAX_BYTES) or b"").decode().split()
+    current = _read_hosts(identity.folder)
     due_at = tls.validity(identity.server).not_after - RENEW_BEFORE_EXPIRY
     if set(hosts) <= set(current) and now < due_at:
         return identity
     all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:CERTIFICATE_HOSTS_MAX]
     pem = issue_server_certificate(identity.ca, all_hosts, identity.server_key, now)
     files.write(identity.folder / SERVER_CERT_FILE, pem)
-    files.write(path, "\n".join(all_hosts).encode())
+    files.write(identity.folder / SERVER_HOSTS_FILE, "\n".join(all_hosts).encode())
     return load(identity.folder)
 
 
@@ -182,11 +250,14 @@ def server_tls_context(identity: HubIdentity) -> ssl.SSLContext:
     return context
 
 
-def load_server_certificate(context: ssl.SSLContext, identity: HubIdentity) -> None:
+def load_server_certificate(
+    context: ssl.SSLContext, identity: HubIdentity, intermediates: bytes = b""
+) -> None:
     """Load the current server certificate into a TLS context, even one in use."""
     certificate = identity.folder / SERVER_CERT_FILE
     try:
-        context.load_cert_chain(certificate, identity.folder / SERVER_KEY_FILE)
+        with tls.in_memory_file(_read(certificate) + intermediates) as chain:
+            context.load_cert_chain(chain, identity.folder / SERVER_KEY_FILE)
     except (OSError, ValueError) as error:
         raise ConfigError(_damaged_message(certificate)) from error
 
@@ -228,6 +299,11 @@ def issue_server_certificate(
     # Devices boot in 1970 and check against a minimum time that may be years old.
     validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     return authority.issue_server_certificate(ca, hosts, key, validity)
+
+
+def _read_hosts(folder: Path) -> list[str]:
+    content = files.read(folder / SERVER_HOSTS_FILE, at_most=IDENTITY_FILE_MAX_BYTES)
+    return (content or b"").decode().split()
 
 
 def _read(path: Path) -> bytes:

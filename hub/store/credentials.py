@@ -1,4 +1,4 @@
-"""Revokes all read-only credentials in a database that is restored from a backup.
+"""Revokes all read-only credentials in a database that is restored from a backup, or rekeyed.
 
 These are dashboard share links, metrics tokens and read-only MQTT certificates. A restored hub
 recovers lost signed documents from the devices, but devices do not store these credentials. The hub
@@ -17,7 +17,9 @@ REVOKED_TOKENS_DB_KEY = "revoked-tokens"
 """The database metadata key for the space-separated digests of revoked metrics tokens."""
 
 
-def revoke_read_credentials(state: HubState, meta: Mapping[str, str], now: float) -> WriteBatch:
+def revoke_read_credentials(
+    state: HubState, meta: Mapping[str, str], now: float, command: str = "restore"
+) -> WriteBatch:
     """Return the database writes that revoke all read-only credentials, with an event for each."""
     ledger = state.ledger
     revoked_tokens = set(meta.get(REVOKED_TOKENS_DB_KEY, "").split())
@@ -41,10 +43,10 @@ def revoke_read_credentials(state: HubState, meta: Mapping[str, str], now: float
             REVOKED_TOKENS_DB_KEY: " ".join(sorted(revoked_tokens)),
             viewers.REVOKED_META_KEY: revoked_keys,
         },
-        events=tuple(_event(kind, n, now) for kind in names for n in names[kind]),
+        events=tuple(_event(command, kind, n, now) for kind in names for n in names[kind]),
     )
 
 
-def _event(kind: str, name: str, now: float) -> Event:
-    text = f"the restore revoked {kind} {name}"
+def _event(command: str, kind: str, name: str, now: float) -> Event:
+    text = f"the {command} revoked {kind} {name}"
     return Event(at=now, happened_at=now, kind="access", subject=name, text=text)

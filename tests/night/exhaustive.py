@@ -337,7 +337,8 @@ EXHAUSTIVE_PARTS = {
         15,
         "one hub: crashes, restores, moves and external brokers",
         integration(
-            "moved_hub replaced_hub hub hub_address hub_restores replaced_device external_brokers"
+            "moved_hub replaced_hub rekeyed_hub rekeyed_hub_devices hub hub_address hub_restores "
+            "replaced_device external_brokers"
         ),
         ("hub/store", "hub/broker", "hub/keys", "hub/intake", "edge/mqtt"),
     ),

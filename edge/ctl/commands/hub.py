@@ -1,5 +1,6 @@
 """`edgectl hub`: adds (adopts) a hub to the fleet, or restores a lost hub."""
 
+import os
 import re
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from edge import documents, tls
 from edge.api.hub import HubWord
 from edge.ctl.commands.operator import root_key_option
 from edge.ctl.fleet import trust_chain
-from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, normalise_hub_url, open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.hub import http_client, signed_address
 from edge.ctl.hub.api import HubClient
@@ -20,16 +21,18 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, add_unreachable_hub_hint
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.operation import BestEffort
-from edge.documents import HubSite
+from edge.documents import HubSite, Trust
 from edge.errors import ConfigError, EdgeError, TrustError, Unreachable, WireError
-from edge.sealing import is_key
-from edge.trust import hubkeys
+from edge.sealing import SEED_BYTES, SigningKey, is_key
+from edge.trust import hubkeys, rekeying
 from edge.trust.hubkeys import HubKeys
 
 CERTIFICATE_TIMEOUT = 5.0  # seconds
 START_TIMEOUT = 60.0  # seconds
 POLL_INTERVAL = 0.1  # seconds
 TLS_NAME_MISMATCH_CODES = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
+SPARE_URLS_MAX = 15  # a key list has room for 16 hubs
+SPARE_URL_PATTERN = re.compile(r"https://([a-z0-9][a-z0-9.-]{0,252}|\[[0-9a-f:]+\]):\d+")
 HEX_BYTE = "[0-9a-fA-F]{2}"
 FINGERPRINT_PATTERN = re.compile(rf"({HEX_BYTE}(?::?{HEX_BYTE}){{31}})(?::(.{{1,128}}))?")
 
@@ -41,13 +44,15 @@ class _Adoption(Struct, frozen=True, kw_only=True):
     site: HubSite
     code: str
     root_key: Path | None
+    spare_urls: tuple[str, ...] | None
+    """None keeps the spare URLs that are listed."""
 
 
 fingerprint_option = click.option(
     "--fingerprint",
     required=True,
     metavar="FINGERPRINT[:CODE]",
-    help="The hub's fingerprint, printed by `edge-hub init`.",
+    help="The hub's fingerprint, printed by `edge-hub init` or `edge-hub status`.",
 )
 
 
@@ -59,15 +64,25 @@ def hub() -> None:
 @hub.command()
 @click.argument("url")
 @fingerprint_option
+@click.option(
+    "--also",
+    multiple=True,
+    metavar="URL",
+    help="A spare URL to try if the hub moves (repeatable). Replaces the earlier ones; "
+    "`none` removes them.",
+)
 @root_key_option
 @global_options
-def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
+def adopt(
+    opts: GlobalOptions, url: str, fingerprint: str, also: tuple[str, ...], root_key: Path | None
+) -> None:
     """Add the hub at URL to the fleet.
 
     The hub may then schedule the fleet's signed deployments. Devices connect to URL, so
     use a host name if there is one, or else an address that they can reach. Run this
-    again when the hub's address, broker or certificate authority changes.
+    again when the hub's address or broker changes, and after `edge-hub rekey`.
     """
+    spare_urls = _parse_spare_urls(also) if also else None
     expected, code = parse_fingerprint(fingerprint)
     addr = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     with open_fleet(opts.context) as fleet:
@@ -75,7 +90,9 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
             info = HubClient(connection).info()
         _check(info, addr, fleet.context.fleet)
         site = _site(info, addr)
-        adoption = _Adoption(info=info, site=site, code=code, root_key=root_key)
+        adoption = _Adoption(
+            info=info, site=site, code=code, root_key=root_key, spare_urls=spare_urls
+        )
         with http_client.HubConnection(addr, tls.client_context(info.ca.encode())) as connection:
             if _is_certified(connection, info):
                 _adopt(fleet, HubClient(connection), adoption)
@@ -86,7 +103,12 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
             _back_up_keys(fleet, HubClient(connection), root_key)
         _save_hub_address(fleet, addr)
     terminal.print_message(f"adopted {site.url} (trust version {fleet.trusted_keys.version})")
-    _show(opts, site, fleet.trusted_keys.version)
+    if info.fleet and not info.adopted:
+        roots = ", ".join(fleet.trusted_keys.root.keys)
+        terminal.print_message(f"these root keys can decrypt the hub's new keys: {roots}")
+        terminal.print_message("if one was stolen, replace it, and run `edge-hub rekey` again")
+        terminal.print_message("devices reconnect by themselves; watch with: edgectl get nodes")
+    _show(opts, site, fleet.trusted_keys)
 
 
 @hub.command()
@@ -118,7 +140,7 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
         _save_hub_address(fleet, addr)
     terminal.print_message(f"restored the hub at {site.url}; devices now upload its lost state")
     terminal.print_message("watch the recovery with: edgectl events --follow")
-    _show(opts, site, fleet.trusted_keys.version)
+    _show(opts, site, fleet.trusted_keys)
 
 
 def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
@@ -132,7 +154,7 @@ def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
 
 
 def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
-    if info.adopted:
+    if info.fleet:
         problem = f"cannot restore the hub at {addr}: it already belongs to a fleet"
         advice = "move the hub's state folder aside and create a new hub with `edge-hub init`"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
@@ -140,13 +162,45 @@ def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
 
 def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
     """Sign a new list of trusted keys with the hub's new address; empty if it has not moved."""
-    if fleet.trusted_keys.hubs == (site,):
+    if fleet.trusted_keys.hubs[:1] == (site,):
         return ()
-    version = fleet.store.next_document_version("trust")
     trust = fleet.trusted_keys
-    document = trust_chain.with_trusted_hub(trust, site, trust.ca, version, fleet.now())
+    document = _next_key_list(fleet, site, trust.ca, _spare_urls(trust))
     fleet.store.reserve_document_versions(document)
     return (documents.sign(document, fleet.root_key(root_key)),)
+
+
+def _parse_spare_urls(texts: tuple[str, ...]) -> tuple[str, ...]:
+    if texts == ("none",):
+        return ()
+    urls = tuple(dict.fromkeys(map(normalise_hub_url, texts)))
+    for url in urls:
+        if not SPARE_URL_PATTERN.fullmatch(url):
+            raise ConfigError(f"cannot use --also {url!r}: write https://host:port")
+    if len(urls) > SPARE_URLS_MAX:
+        raise ConfigError(f"cannot list {len(urls)} spare URLs: the limit is {SPARE_URLS_MAX}")
+    return urls
+
+
+def _spare_urls(trust: Trust) -> tuple[str, ...]:
+    return tuple(each.url for each in trust.hubs[1:])
+
+
+def _next_key_list(fleet: Fleet, site: HubSite, ca: str, spare_urls: tuple[str, ...]) -> Trust:
+    """Return the next list of trusted keys, with the hub first and an entry for each spare URL.
+
+    Each entry needs a key of its own, which devices trust as a hub's. Its private half is
+    discarded. No such key is carried over, because a root key's thief may have listed it.
+    """
+    version = fleet.store.next_document_version("trust")
+    trust = msgspec.structs.replace(fleet.trusted_keys, hubs=fleet.trusted_keys.hubs[:1])
+    document = trust_chain.with_trusted_hub(trust, site, ca, version, fleet.now())
+    spares = (
+        HubSite(key=SigningKey(os.urandom(SEED_BYTES)).public, url=url, broker=site.broker)
+        for url in spare_urls
+        if url != site.url
+    )
+    return msgspec.structs.replace(document, hubs=(site, *spares))
 
 
 def _wait_for_certificate(addr: http_client.ServerAddress, ca: str, timeout: float) -> None:
@@ -179,10 +233,12 @@ def _save_hub_address(fleet: Fleet, addr: http_client.ServerAddress) -> None:
     contexts.update(fleet.name, msgspec.structs.replace(fleet.context, hub=str(addr)))
 
 
-def _show(opts: GlobalOptions, site: HubSite, version: int) -> None:
+def _show(opts: GlobalOptions, site: HubSite, trust: Trust) -> None:
     fields = {"hub": site.key, "url": site.url, "broker": site.broker}
-    text = "\n".join(f"{key:10} {value}" for key, value in fields.items())
-    opts.print_result({**fields, "trust": version}, text)
+    spares = _spare_urls(trust)
+    rows = (*fields.items(), *(("also", url) for url in spares))
+    text = "\n".join(f"{key:10} {value}" for key, value in rows)
+    opts.print_result({**fields, "also": spares, "trust": trust.version}, text)
 
 
 def parse_fingerprint(text: str) -> tuple[str, str]:
@@ -201,7 +257,7 @@ def _pinned_connection(addr: http_client.ServerAddress, expected: str) -> http_c
 
 def _check(info: HubWord, addr: http_client.ServerAddress, fleet: str) -> None:
     """Raise if the hub belongs to another fleet or reports an invalid key."""
-    if info.adopted and info.fleet != fleet:
+    if info.fleet and info.fleet != fleet:
         problem = f"cannot adopt {addr}: it belongs to fleet {info.fleet!r}"
         raise CommandExit(ExitCode.NOT_ALLOWED, problem)
     if not is_key(info.key):
@@ -248,22 +304,30 @@ def _answers_at_own_url(info: HubWord) -> bool:
 def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
     """Add the hub to the fleet's signed list of trusted keys, unless nothing would change."""
     info = adoption.info
-    if info.adopted:
+    if info.fleet:
         fleet.verify_and_store_trusted_keys(hub.get_trusted_key_updates(fleet.trusted_keys.version))
+    _refuse_retired_keys(fleet, info)
     trust = fleet.trusted_keys
+    spare_urls = _spare_urls(trust) if adoption.spare_urls is None else adoption.spare_urls
     is_same_ca = hubkeys.ca_certificate(trust.ca).strip() == info.ca.strip()
-    if info.adopted and trust.hubs == (adoption.site,) and is_same_ca:
+    document = _next_key_list(fleet, adoption.site, trust.ca if is_same_ca else info.ca, spare_urls)
+    is_same_hub = trust.hubs[:1] == (adoption.site,) and is_same_ca
+    before = fleet.lost_key_lists(hub) if info.fleet else fleet.store.chain
+    if info.adopted and is_same_hub and _spare_urls(document) == _spare_urls(trust):
+        if before:
+            hub.submit_signed_documents(before)
         return
-    signer = fleet.root_key(adoption.root_key)
-    version = fleet.store.next_document_version("trust")
-    ca = trust.ca if is_same_ca else info.ca
-    document = trust_chain.with_trusted_hub(trust, adoption.site, ca, version, fleet.now())
-    sealed = documents.sign(document, signer)
-    # A hub that was never adopted needs the whole chain.
-    before = () if info.adopted else tuple(fleet.store.chain)
+    sealed = documents.sign(document, fleet.root_key(adoption.root_key))
     fleet.store.reserve_document_versions(document)
     hub.submit_signed_documents((*before, sealed), adoption.code)
     fleet.record_in_trust_store(sealed)
+
+
+def _refuse_retired_keys(fleet: Fleet, info: HubWord) -> None:
+    if rekeying.is_retired(fleet.store.key_lists, info.key, info.ca):
+        problem = "cannot adopt this hub: its keys were replaced, and may have leaked"
+        advice = "if you restored an older backup, stop the hub and run `edge-hub rekey`"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
 
 
 def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:

@@ -129,8 +129,10 @@ class Fleet(Struct, kw_only=True, dict=True):
     def hub(self) -> HubClient:
         """Return the hub client; raise `ConfigError` if the fleet has no hub yet."""
         if self._hub is None:
-            self._connection = self._new_connection(self._trust_replacement_hub)
-            self._hub = HubClient(self._connection, self._credentials())
+            self._connection = self._new_connection(
+                self._trust_replacement_hub, self._find_moved_hub
+            )
+            self._hub = HubClient(self._connection, self._credentials(), self._trust_rekeyed_hub)
         return self._hub
 
     def new_hub_client(self) -> HubClient:
@@ -330,13 +332,17 @@ class Fleet(Struct, kw_only=True, dict=True):
 
     def resubmit_lost_key_lists(self) -> None:
         """Give a hub that was restored from a backup the lists of trusted keys that it lacks."""
-        if not self.has_hub_lost_key_lists():
-            return
-        on_hub = self.hub.get_trusted_key_updates(0)
+        if lost := self.lost_key_lists(self.hub):
+            self.hub.submit_signed_documents(lost)
+            self.ui.print_message("note: the hub lacked the newest list of trusted keys; sent it")
+
+    def lost_key_lists(self, hub: HubClient) -> list[bytes]:
+        """Return this machine's lists of trusted keys that are newer than the hub's."""
+        if hub.get_trusted_key_updates(self.trusted_keys.version - 1):
+            return []
+        on_hub = hub.get_trusted_key_updates(0)
         newest = max((codec.parse_unverified(each).counter for each in on_hub), default=(0,))
-        lost = [each for each in self.store.chain if codec.parse_unverified(each).counter > newest]
-        self.hub.submit_signed_documents(lost)
-        self.ui.print_message("note: the hub lacked the newest list of trusted keys; sent it again")
+        return [each for each in self.store.chain if codec.parse_unverified(each).counter > newest]
 
     def _follow_hub_move(self, old: str, new: str) -> None:
         """Update the context when the hub's URL changes, unless the user set a custom URL."""
@@ -409,13 +415,40 @@ class Fleet(Struct, kw_only=True, dict=True):
         if self.trusted_keys.ca == before.ca:
             return None
         self.ui.print_message("note: the fleet's root key has approved a new CA for the hub")
+        return self._reload_tls_context()
+
+    def _trust_rekeyed_hub(self) -> None:
+        """Look up a new hub key that the handshake did not reveal, because of a cross-signed CA."""
+        self._trust_replacement_hub()
+        self._reload_tls_context()
+
+    def _find_moved_hub(self) -> http_client.Endpoint | None:
+        """Ask the spare URLs for newer key lists; return the hub's new URL if they name one."""
+        address = self.hub.address
+        signed = (each.hubs[0].url for each in self.store.key_lists if each.hubs)
+        if address not in map(normalise_hub_url, signed):  # the user has set a custom URL
+            return None
+        for spare in self.trusted_keys.hubs[1:]:
+            with suppress(RequestError, TrustError, Unreachable, WireError):
+                updates = bootstrap.download_key_lists(spare.url, self.trusted_keys.version)
+                self.verify_and_store_trusted_keys(updates)
+        url = normalise_hub_url(self._signed_url or address)
+        if url == address:
+            return None
+        self.context = structs.replace(self.context, hub=url)
+        self.ui.print_message(f"note: the hub has moved to {url}")
+        return http_client.parse_address(url), self._reload_tls_context()
+
+    def _reload_tls_context(self) -> SSLContext:
         self._tls = tls.client_context(self.trusted_keys.ca.encode())
         self._spare.clear()
         self.hub.replace_credentials(self._credentials())
         return self._tls
 
     def _new_connection(
-        self, renew_context: Callable[[], SSLContext | None] = lambda: None
+        self,
+        renew_context: Callable[[], SSLContext | None] = lambda: None,
+        relocate: Callable[[], http_client.Endpoint | None] = lambda: None,
     ) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url
         if not url or not self.trusted_keys.ca:
@@ -424,7 +457,9 @@ class Fleet(Struct, kw_only=True, dict=True):
         if self._tls is None:
             self._tls = tls.client_context(self.trusted_keys.ca.encode())
         address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
-        return http_client.HubConnection(address, self._tls, self._check_certificate, renew_context)
+        return http_client.HubConnection(
+            address, self._tls, self._check_certificate, renew_context, relocate
+        )
 
     def _check_certificate(self, certificate: object) -> None:
         assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns

@@ -94,9 +94,16 @@ class HubClient:
     """A client for one hub; anonymous if there are no credentials."""
 
     def __init__(
-        self, connection: HubConnection, credentials: HubCredentials | None = None
+        self,
+        connection: HubConnection,
+        credentials: HubCredentials | None = None,
+        on_unknown_hub: Callable[[], None] = lambda: None,
     ) -> None:
-        """Store the connection and credentials without connecting yet."""
+        """Store the connection and credentials without connecting yet.
+
+        ``on_unknown_hub`` may replace the credentials before a login at an unlisted hub fails.
+        """
+        self._on_unknown_hub = on_unknown_hub
         self._connection = connection
         self._optional_credentials = credentials
         self._token = ""
@@ -547,6 +554,8 @@ class HubClient:
     def _log_in(self) -> str:
         """Log in by signing the hub's challenge, then cache and return the session token."""
         challenge = _decode(self._connection.get("/v1/challenge"), hub_api.Challenge)
+        if challenge.hub not in self._credentials.hubs:
+            self._on_unknown_hub()
         login = self._credentials
         if challenge.hub not in login.hubs:
             problem = f"cannot log in at {self.address}: the fleet trusts a different hub"

@@ -60,6 +60,9 @@ class ServerAddress(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.scheme}://{host}:{self.port}"
 
 
+Endpoint = tuple[ServerAddress, ssl.SSLContext]
+
+
 class HttpReply(msgspec.Struct, frozen=True, kw_only=True):
     """A complete HTTP response."""
 
@@ -91,12 +94,13 @@ class HubConnection:
         context: ssl.SSLContext | None,
         check_certificate: client.CertificateCheck | None = None,
         renew_context: Callable[[], ssl.SSLContext | None] = lambda: None,
+        relocate: Callable[[], Endpoint | None] = lambda: None,
     ) -> None:
         """Store the settings without connecting.
 
         ``check_certificate`` is called with the server's certificate before any data is sent.
         ``renew_context`` is called if that certificate is not trusted, and may return a context
-        for one more attempt.
+        for one more attempt. Failing that, ``relocate`` may return where the server has moved to.
         """
         self.at = at
         self.has_several_addresses = False
@@ -104,6 +108,7 @@ class HubConnection:
         self._context = context
         self._check_certificate = check_certificate
         self._renew_context = renew_context
+        self._relocate = relocate
         self._inner: http.client.HTTPConnection | None = None
         self._used_at = 0.0
         self._prefetch: PrefetchThread | None = None
@@ -145,6 +150,7 @@ class HubConnection:
         background = copy.copy(self)
         background._prefetched = {}  # noqa: SLF001 - ours
         background._renew_context = lambda: None  # noqa: SLF001 - it is not thread-safe
+        background._relocate = lambda: None  # noqa: SLF001 - likewise
         self._inner = None
         self._prefetched.pop(path, None)
         self._prefetch = PrefetchThread(background, (path,), headers)
@@ -158,8 +164,8 @@ class HubConnection:
         if self._inner is None or self._inner.sock is None:  # the server closed it
             try:
                 self._open()
-            except TrustError as error:
-                self._renew_context_or_raise(error)
+            except (TrustError, Unreachable) as error:
+                self._recover_or_raise(error)
                 self._open()
 
     def _open(self) -> None:
@@ -169,11 +175,14 @@ class HubConnection:
         self._inner.response_class = client.DeadlineHttpResponse
         self._used_at = time.monotonic()
 
-    def _renew_context_or_raise(self, error: Exception) -> None:
+    def _recover_or_raise(self, error: Exception) -> None:
         is_untrusted = isinstance(error, TrustError) and error.reason == "certificate-chain"
-        if not is_untrusted or (context := self._renew_context()) is None:
+        if is_untrusted and (context := self._renew_context()):
+            self._context = context
+        elif endpoint := self._relocate():
+            self.at, self._context = endpoint
+        else:
             raise error
-        self._context = context
 
     def get(self, path: str, headers: Headers | None = None, *, wait: float = 0.0) -> HttpReply:
         """Send a GET request; ``wait`` seconds are added to the timeout."""
@@ -221,7 +230,7 @@ class HubConnection:
         prefetch.join()
         self._prefetch = None
         if prefetch.error is not None:
-            self._renew_context_or_raise(prefetch.error)
+            self._recover_or_raise(prefetch.error)
             return
         background = prefetch.connection
         self.has_several_addresses = background.has_several_addresses

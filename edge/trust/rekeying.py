@@ -1,0 +1,35 @@
+"""Finds the hub keys and CAs that `edge-hub rekey` has retired, which may be in a thief's hands.
+
+That command marks the serial number of its CA. The mark is therefore in the fleet's signed key
+lists, where it survives the loss of the hub's database, and every release can read those lists.
+"""
+
+import base64
+from collections.abc import Sequence
+
+from edge.documents import Trust
+from edge.trust import hubkeys
+
+REKEYED_SERIAL_PREFIX = b"rekeyed-hub"
+
+
+def count_retired_lists(chain: Sequence[Trust]) -> int:
+    """Return how many key lists, oldest first, precede the adoption of the last rekeyed hub."""
+    cas = [hubkeys.ca_certificate(each.ca).strip() for each in chain]
+    return max((cas.index(ca) for ca in set(cas) if _is_rekeyed(ca)), default=0)
+
+
+def is_retired(chain: Sequence[Trust], key: str, ca: str) -> bool:
+    """Return whether a rekey has replaced this signing key or this CA certificate."""
+    retired = chain[: count_retired_lists(chain)]
+    keys = {hub.key for each in retired for hub in each.hubs}
+    cas = {hubkeys.ca_certificate(each.ca).strip() for each in retired}
+    return key in keys or ca.strip() in cas
+
+
+def _is_rekeyed(ca: str) -> bool:
+    body = "".join(line for line in ca.splitlines() if not line.startswith("-"))
+    try:
+        return REKEYED_SERIAL_PREFIX in base64.b64decode(body)
+    except ValueError:
+        return False
