@@ -34,8 +34,8 @@ def awaiting_volumes(
     gaining = {
         old.name
         for old in (*targets.previous.values(), *targets.superseded.values())
-        if (new := targets.deployments.get(old.name))
-        if volumes.all_named_volumes(new.workloads) - volumes.all_named_volumes(old.workloads)
+        if (newest := targets.deployments.get(old.name))
+        if volumes.all_named_volumes(newest.workloads) - volumes.all_named_volumes(old.workloads)
     }
     if not gaining:
         return {}
