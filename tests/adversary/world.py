@@ -3,6 +3,7 @@
 The attacker controls the broker and the hub, and has every document ever signed and:
 
 * the keys of the current and the previous hub;
+* the former root key;
 * the keys of a removed operator, an expired scoped operator and a valid scoped operator;
 * two stolen devices with all their keys, only one of which is revoked;
 * the join seeds of a closed token, a token with uses left, and the removed operator's token.
@@ -17,7 +18,7 @@ import json
 from dataclasses import dataclass, field
 
 from edge import documents, sealing
-from edge.documents import Deployment, Document, Node, Scope, Secret, SecretValue
+from edge.documents import Deployment, Document, KeySet, Node, Scope, Secret, SecretValue
 from edge.sealing import SigningKey
 from tests.support import builders as a
 
@@ -27,6 +28,8 @@ VICTIM_ID, STOLEN_ID = VICTIM.id, STOLEN.id
 THIRD_ID, FAR_ID = THIRD.id, FAR.id
 REMOVED, EXPIRED, SEVEN = (a.signing_key(n) for n in ("removed", "expired", "seven"))
 OLD_HUB, NEW_HUB = a.signing_key("old hub"), a.signing_key("new hub")
+ROOT = a.signing_key("new root")
+ROOT_KEYS = KeySet(keys=(ROOT.public,))
 LEAKED, SHARED, GONE = (a.signing_key(f"join {n}") for n in ("leaked", "shared", "gone"))
 MINTING = frozenset({"leaked", "shared", "gone"})
 """Tokens whose seeds have leaked; only the hub knows when a device used one."""
@@ -34,6 +37,7 @@ OPERATOR = f"operator:{a.OPERATOR.public}"
 LIMITS = Scope(name="seven", sites=("store-7",))
 GENERATION = 2
 COMPROMISED_KEYS: dict[str, SigningKey] = {
+    "former root": a.ROOT,
     "hub": a.HUB,
     "old hub": OLD_HUB,
     "removed operator": REMOVED,
@@ -115,7 +119,7 @@ class Fleet:
 
 
 def trusted(version: int):
-    """Return a trust document; version 2 removes an operator and replaces the hub."""
+    """Return a trust document; version 2 removes an operator, and replaces hub and root key."""
     both = (
         a.operator(),
         a.operator("expired", expires_at=NOW - a.DAY, scope=LIMITS),
@@ -125,7 +129,7 @@ def trusted(version: int):
         first = (*both, a.operator("removed"))
         hub = a.hub_site(key=OLD_HUB.public)
         return a.trusted(1, operators=first, hubs=(hub,), issued_at=NOW - 30 * a.DAY)
-    return a.trusted(2, operators=both, generation=GENERATION)
+    return a.trusted(2, root=ROOT_KEYS, operators=both, generation=GENERATION)
 
 
 def node(device: a.Device, version: int, **changes):
@@ -165,7 +169,7 @@ def initial_fleet() -> Fleet:
     fleet.say(web(1), REMOVED)
     fleet.say(a.voucher("gone", labels={"role": "sensor"}), REMOVED)
     fleet.say(a.voucher("shared", labels={"role": "sensor"}))
-    fleet.say(trusted(2))
+    fleet.say(trusted(2), a.ROOT, ROOT)
     fleet.say(node(VICTIM, 1, labels={"role": "sensor"}))
     fleet.say(node(STOLEN, 1))
     fleet.say(a.voters(VICTIM, THIRD, version=1))
@@ -226,7 +230,8 @@ def recovered(fleet: Fleet) -> bytes:
     """Return a trust document that replaces the hub and renews the operator for ten years."""
     operators = (a.operator(expires_at=NOW + 3650 * a.DAY),)
     hub = a.hub_site(key=NEW_HUB.public)
-    return fleet.say(a.trusted(3, operators=operators, hubs=(hub,), generation=GENERATION + 1))
+    changes = {"operators": operators, "hubs": (hub,), "generation": GENERATION + 1}
+    return fleet.say(a.trusted(3, root=ROOT_KEYS, **changes), ROOT)
 
 
 def site_and_labels(approvals: list[Node]) -> tuple[str, dict[str, str]]:

@@ -372,8 +372,9 @@ def test_other_operators_and_pipelines_deploy_after_rotations_with_any_release(s
         fake_devices.device_runner() as devices,
     ):
         device = devices.join("n1", join_file(site))
-        made = new_machine(site, "bob").rows("key", "make", "--name=bob", "--no-passphrase")
-        site.edgectl("operator", "add", "bob", f"--key={made['key']}", f"--seal={made['seal']}")
+        new_machine(site, "bob").edgectl("key", "make", "--name=bob", "--no-passphrase")
+        made = keys.read(site.folder / "bob/contexts/shop/operator.key")
+        site.edgectl("operator", "add", "bob", f"--key={made.public}", f"--seal={made.seal}")
         key = site.edgectl("deploy-key", "add", "ci").stdout
         deploy(released, "bob")
         for command, home in ((released, "old-runner"), (program, "runner")):

@@ -90,7 +90,7 @@ def rotate(opts: GlobalOptions, *, no_passphrase: bool, root_key: Path | None) -
         if not fleet.is_rotation_unfinished(path):  # finishing one needs no hub
             root_keys.sync_key_lists(fleet)
         if fleet.is_rotation_unfinished(path):
-            terminal.print_message("finishing an interrupted rotation")
+            terminal.print_message("finishing an interrupted rotation; rotate again for a newer key")
         else:
             signer = fleet.root_key(path)
             new = _prepare_key(fleet, pending, no_passphrase=no_passphrase)
@@ -202,7 +202,8 @@ def _prepare_key(fleet: Fleet, path: Path, *, no_passphrase: bool) -> SigningKey
     elif _public_key(fleet, path) in root_history.removed_keys(fleet.ledger):
         raise ConfigError(f"cannot use {path}: it is a former root key; delete the file first")
     else:
-        terminal.print_message(f"using the new key that is already in {path}")
+        advice = "if that file may have been stolen too, rotate it afterwards"
+        terminal.print_message(f"using the new key that is already in {path}; {advice}")
     with keys.reuse_passphrase(passphrase):
         return keys.unlock_root_key(path)
 

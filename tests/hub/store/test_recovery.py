@@ -210,3 +210,18 @@ def test_device_whose_document_a_new_leader_replaced_is_not_distrusted() -> None
     assert (
         tracker.expire_requests(cache, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()
     )
+
+
+def test_another_device_is_asked_for_key_lists_that_a_new_device_cannot_prove() -> None:
+    """A device that joined after a rotation of the root key does not have the rotation."""
+    cache = cache_of(signed(builders.trusted()))
+    held = (held_entry("trust", 5), held_entry())
+    tracker = tracker_after(*held, cache=cache)
+    tracker.record_returned_documents(cache, N1.id, {"trust": 5, "deployment/web": 4})
+    assert not tracker.request_missing_documents(cache, builders.report(N1, held=held), NOW)
+    tracker.request_missing_documents(cache, builders.report(N2, held=held), NOW)
+    assert tracker.requested_document_names(N2.id) == ("trust",)
+    cache = cache_of(signed(builders.trusted()), signed(builders.trusted(5)))
+    tracker.record_returned_documents(cache, N2.id, {"trust": 5})
+    tracker.request_missing_documents(cache, builders.report(N2, held=held), NOW)
+    assert tracker.requested_document_names(N2.id) == ("deployment/web",)

@@ -252,3 +252,12 @@ def test_caches_current_names_for_completion(tmp_path):
     )
     (tmp_path / trust_store.COMPLETION_NAMES_FILE).write_bytes(b"{")
     assert trust_store.load_completion_names(tmp_path) == trust_store.CompletionNames()
+
+
+def test_a_slow_command_does_not_overwrite_newer_key_lists(tmp_path):
+    lists = [a.signed(a.trusted(version)) for version in (1, 2, 3)]
+    slow = store_with(tmp_path, lists[0])
+    slow.verify_and_store_document(lists[1], a.NOW)
+    store_with(tmp_path, *lists[1:])
+    slow.save()
+    assert load(tmp_path).chain == lists
