@@ -92,8 +92,7 @@ def verified_restricted_key(
         return key
     if ledger.is_hidden(RESTRICTED_KEYS_STREAM):
         return unauthorised("the fleet's newest list of deploy keys is missing; send it first")
-    is_current = meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
-    if key.is_removed or not is_current:
+    if key.is_removed or not are_restricted_keys_authorised(ledger):
         why = "removed or replaced" if key.is_removed else "authorised only by a former root key"
         return unauthorised(f"{key.title} was {why}")
     if key.expires_at <= time:
@@ -102,6 +101,14 @@ def verified_restricted_key(
         today = _format_date(time)
         return Refused(reason="expired", problem=f"{problem}; today is {today}: {advice}")
     return key
+
+
+def are_restricted_keys_authorised(ledger: Ledger) -> bool:
+    """Return whether a current root key signed the stored list of restricted keys.
+
+    A rotation signs the genuine list again, so a list that a thief planted earlier ends with it.
+    """
+    return meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
 
 
 def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:

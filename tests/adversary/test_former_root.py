@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from edge import envelope
 from edge.bundles.layout import BundleError
-from edge.ctl.fleet import bootstrap
+from edge.ctl.fleet import bootstrap, restricted_keys
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
@@ -127,6 +127,11 @@ def test_a_deploy_key_that_was_planted_before_the_rotation_ends_with_it():
     assert is_accepted(planted)
     assert not is_accepted(planted, ROTATION)
     assert is_accepted(a.signed(deploy_keys.key_list(), FORMER, world.ROOT), ROTATION)
+
+
+def test_edgectl_does_not_carry_a_planted_deploy_key_into_the_next_list():
+    ledger = a.ledger_of((FIRST, a.signed(deploy_keys.key_list(), FORMER), ROTATION))
+    assert {each.is_removed for each in restricted_keys.effective_keys(ledger)} == {True}
 
 
 def test_retained_rotations_are_not_counted_as_attacks(agent):

@@ -60,7 +60,8 @@ def test_the_upgrade_of_a_removed_or_restricted_operator_does_not_start(
     device: ScriptedUpgrade, operator
 ):
     device.receive(UPGRADE, device.permit(5))
-    device.receive(a.trusted(3, operators=(operator,), generation=world.GENERATION))
+    trust = a.trusted(3, root=world.ROOT_KEYS, operators=(operator,), generation=world.GENERATION)
+    device.receive(a.signed(trust, world.ROOT))
     device.restart()
     device.receive(device.permit(5, attempt=1))
     assert (device.status.state, device.actions) == ("blocked", ["stage"])

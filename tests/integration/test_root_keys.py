@@ -380,6 +380,8 @@ def test_other_operators_and_pipelines_deploy_after_rotations_with_any_release(s
         for command, home in ((released, "old-runner"), (program, "runner")):
             deploy(command, home, key)
         assert run(*ROTATE) == run(*ADD, site.folder / "spare.key") == run(*ROTATE) == 0
+        site.stop()  # the hub verifies its database again
+        site.start()
         for command, home in ((released, "old-runner"), (program, "runner")):
             deploy(command, home, key)
             deploy(command, f"blank-{home}", key)

@@ -54,7 +54,7 @@ def show(opts: GlobalOptions) -> None:
     row = {
         "name": name,
         "fleet": current.fleet,
-        "root": current.anchor,
+        "root": current.anchor,  # the first fingerprint, which earlier releases need
         "hub": current.hub,
         "insecure_registries": current.insecure_registries,
         "folder": str(folder),

@@ -90,7 +90,9 @@ def rotate(opts: GlobalOptions, *, no_passphrase: bool, root_key: Path | None) -
         if not fleet.is_rotation_unfinished(path):  # finishing one needs no hub
             root_keys.sync_key_lists(fleet)
         if fleet.is_rotation_unfinished(path):
-            terminal.print_message("finishing an interrupted rotation; rotate again for a newer key")
+            terminal.print_message(
+                "finishing an interrupted rotation; rotate again for a newer key"
+            )
         else:
             signer = fleet.root_key(path)
             new = _prepare_key(fleet, pending, no_passphrase=no_passphrase)

@@ -10,6 +10,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.documents import RestrictedKey, RestrictedKeys
 from edge.documents.deploy_keys import RESTRICTED_KEYS_MAX, RESTRICTED_KEYS_STREAM, KeyRole
 from edge.errors import ConfigError
+from edge.trust import Ledger, authority
 
 
 def fetch_keys(fleet: Fleet, role: KeyRole) -> dict[str, RestrictedKey]:
@@ -17,7 +18,7 @@ def fetch_keys(fleet: Fleet, role: KeyRole) -> dict[str, RestrictedKey]:
     if fleet.trusted_keys.hubs:
         fleet.snapshot.trusted_keys()
         fleet.snapshot.restricted_keys()
-    keys = sorted(fleet.ledger.restricted_keys.values(), key=lambda each: each.name)
+    keys = sorted(effective_keys(fleet.ledger), key=lambda each: each.name)
     return {each.name: each for each in keys if each.role == role and not each.is_removed}
 
 
@@ -38,12 +39,20 @@ def with_key(keys: Iterable[RestrictedKey], entry: RestrictedKey) -> tuple[Restr
     return (*kept, entry)
 
 
+def effective_keys(ledger: Ledger) -> tuple[RestrictedKey, ...]:
+    """Return all entries, marked as removed if only a former root key signed them."""
+    keys = tuple(ledger.restricted_keys.values())
+    if authority.are_restricted_keys_authorised(ledger):
+        return keys
+    return tuple(replace(each, is_removed=True) for each in keys)
+
+
 def publish(fleet: Fleet, entry: RestrictedKey, root_key: Path | None) -> None:
     """Sign and submit the list with one changed entry. Call `fetch_keys` first."""
     document = RestrictedKeys(
         fleet=fleet.context.fleet,
         version=fleet.store.next_document_version(RESTRICTED_KEYS_STREAM),
         issued_at=fleet.now(),
-        keys=with_key(fleet.ledger.restricted_keys.values(), entry),
+        keys=with_key(effective_keys(fleet.ledger), entry),
     )
     fleet.submit_signed_documents([document], [documents.sign(document, fleet.root_key(root_key))])

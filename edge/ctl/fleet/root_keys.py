@@ -9,7 +9,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from edge import documents, envelope, files
-from edge.ctl.fleet import trust_chain
+from edge.ctl.fleet import restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.documents import Document, RestrictedKeys, Trust
@@ -108,4 +108,5 @@ def _next_restricted_keys(fleet: Fleet) -> tuple[RestrictedKeys, ...]:
         fleet.ui.print_message(f"warning: {problem}, so they stop working; run `edgectl doctor`")
         return ()
     version = fleet.store.next_document_version(stream)
-    return tuple(replace(each, version=version, issued_at=fleet.now()) for each in lists)
+    keys = restricted_keys.effective_keys(fleet.ledger)
+    return tuple(replace(each, keys=keys, version=version, issued_at=fleet.now()) for each in lists)
