@@ -88,7 +88,7 @@ COMMAND_GROUPS = {
         "simulate": ("simulate:simulate", "Test a manifest against failures."),
     },
     "Set-up and access": {
-        "fleet": ("fleet:fleet", "Create a fleet or show its details."),
+        "fleet": ("fleet:fleet", "Create or recover a fleet, or show its details."),
         "hub": ("hub:hub", "Add a hub to the fleet, or restore one."),
         "context": ("context:context", "Manage and switch between fleets."),
         "key": ("key:key", "Create, unlock or lock your operator key."),

@@ -342,6 +342,12 @@ EXHAUSTIVE_PARTS = {
         ),
         ("hub/store", "hub/broker", "hub/keys", "hub/intake", "edge/mqtt"),
     ),
+    "recovery-file": Part(
+        3,
+        "the recovery file: lost machines, restored hubs and interrupted commands",
+        integration("recovery_file"),
+        ("edge/ctl/actions", "edge/ctl/fleet", "edge/ctl/home", "edge/ctl/secrets", "edge/trust"),
+    ),
     "runtime": Part(
         10,
         "container hardening, secret files, exec and mDNS",

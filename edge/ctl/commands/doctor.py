@@ -9,6 +9,7 @@ import click
 from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
+from edge.ctl.actions import recovery_setup
 from edge.ctl.diagnostics import LocalState
 from edge.ctl.fleet import leftovers, rotation_status
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
@@ -57,7 +58,8 @@ def diagnose(
         hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
         broker = _test_broker(fleet) if with_broker else ()
         results = diagnostics.run_checks(rows, alerts, local, is_brief=is_brief)
-        return (context_ok, hub, *results, *rotation, *broker)
+        recovery = recovery_setup.diagnose(fleet.trusted_keys, fleet.ledger)
+        return (context_ok, hub, *results, *rotation, recovery, *broker)
 
 
 def _test_broker(fleet: Fleet) -> tuple[Finding, ...]:

@@ -1,22 +1,27 @@
-"""`edgectl fleet` and `edgectl trust`: create a fleet and show its trusted keys."""
+"""`edgectl fleet` and `edgectl trust`: create or recover a fleet, and show its trusted keys."""
 
+import os
+import sys
 import time
+from pathlib import Path
 
 import click
 
 from edge.ctl.fleet import creation, trust_chain
 from edge.ctl.fleet.creation import NewFleetSettings
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.home import keys
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
+from edge.ctl.home import keys, recovery_file
+from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
 from edge.documents import Scope
 from edge.errors import EdgeError
+from edge.trust import recovery
 
 
 @click.group()
 def fleet() -> None:
-    """Create a fleet or show its details."""
+    """Create or recover a fleet, or show its details."""
 
 
 @fleet.command()
@@ -76,11 +81,16 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
         folder = fleet.folder
     if no_passphrase:
         terminal.print_message(f"warning: the keys in {folder} have no passphrase")
-    backup = f"keep a copy of {folder / 'root.key'} off this machine"
-    terminal.print_message(f"created fleet {name}; {backup}")
-    if hub and fingerprint:
-        with keys.reuse_passphrase(passphrase):
+    terminal.print_message(f"created fleet {name}, with its keys in {folder}")
+    # A script can inherit a terminal, so only someone who has just typed a passphrase is asked.
+    has_typed = not (no_passphrase or opts.is_json or os.environ.get(PASSPHRASE_VARIABLE))
+    with keys.reuse_passphrase(passphrase):
+        if hub and fingerprint:
             _connect_hub(context, hub, fingerprint, site, uses)
+        if not (has_typed and _offer_recovery_file(context)):
+            command = "edgectl fleet recovery-file FILE"
+            terminal.print_message(f"to survive the loss of this machine, run: {command}")
+    if hub:
         return
     terminal.print_message("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
     summary = {"fleet": name, "context": context, "root": created.anchor, "folder": str(folder)}
@@ -105,6 +115,98 @@ def _connect_hub(context: str, hub: str, fingerprint: str, site: str | None, use
         raise
 
 
+def _offer_recovery_file(context: str) -> bool:
+    """Return whether the user has created one. The fleet is usable even if that fails."""
+    if not (terminal.is_interactive() and sys.stdout.isatty() and sys.stderr.isatty()):
+        return False
+    terminal.print_message("A recovery file regains the fleet if this machine is lost.")
+    if not terminal.is_confirmed("Create a recovery file now?"):
+        return False
+    path = click.prompt("Path of the recovery file", default=f"{context}.recovery", err=True)
+    try:
+        arguments = ["--context", context, "--", str(Path(path).expanduser())]
+        create_recovery_file.main(arguments, standalone_mode=False)
+    except EdgeError as error:
+        terminal.print_message(f"warning: {error}")
+        return False
+    return True
+
+
+@fleet.command("recovery-file")
+@click.argument("file", type=click.Path(path_type=Path))
+@click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
+@yes_option
+@global_options
+def create_recovery_file(
+    opts: GlobalOptions, file: Path, root_key: Path | None, *, yes: bool
+) -> None:
+    """Create FILE, which regains the fleet and its secrets if your keys are lost.
+
+    Keep it offline: with its passphrase, it controls the fleet and decrypts every secret, including
+    later ones. A new FILE replaces the previous recovery file. An existing FILE keeps its keys, and
+    is checked and brought up to date.
+    """
+    from edge.ctl.actions import recovery_setup
+
+    with open_fleet(opts.context) as fleet:
+        key = recovery_setup.set_up(fleet, file, root_key, is_yes=yes).root.public
+    terminal.print_message(f"next: store {file} offline, away from this machine and the hub")
+    if fleet.trusted_keys.hubs:
+        terminal.print_message("then back up the hub: the file decrypts no earlier backup")
+    else:
+        command = f"edgectl fleet recovery-file {file}"
+        terminal.print_message(f"note: after `hub adopt`, record the hub in it with `{command}`")
+    if opts.is_json:
+        opts.print_json({"file": str(file), "key": key})
+
+
+@fleet.command()
+@click.argument("file", type=click.Path(path_type=Path))
+@click.option("--hub", metavar="URL", help="The hub's address, if it has changed.")
+@click.option("--operator", type=NAME_PARAM, help="Name of the new operator (default: recovered).")
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="NAME|KEY",
+    help="Stop trusting this operator or root key; repeatable.",
+)
+@click.option("--no-passphrase", is_flag=True, help="Store the new keys unencrypted.")
+@yes_option
+@global_options
+def recover(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    file: Path,
+    *,
+    hub: str | None,
+    operator: str | None,
+    without: tuple[str, ...],
+    no_passphrase: bool,
+    yes: bool,
+) -> None:
+    """Regain a fleet on this machine with its recovery FILE.
+
+    This creates the context, the root key and the operator key, unless they exist, and gives the
+    operator every secret and registry login. The lost keys stay trusted until you remove them.
+    FILE stays valid, and is not copied. After an interruption, run the command again.
+    """
+    from edge.ctl.actions import fleet_recovery
+
+    unlocked = recovery_file.unlock(file)
+    options = fleet_recovery.RecoveryOptions(
+        context=opts.context or fleet_recovery.default_context(unlocked),
+        hub=hub,
+        operator=operator,
+        without=without,
+        has_passphrase=not no_passphrase,
+        is_yes=yes,
+    )
+    fleet_recovery.recover(unlocked, options)
+    if opts.is_json:
+        with open_fleet(options.context) as fleet:
+            row = {"fleet": fleet.context.fleet, "context": fleet.name}
+            opts.print_json({**row, "operator": fleet.local_operator.name})
+
+
 @fleet.command()
 @global_options
 def show(opts: GlobalOptions) -> None:
@@ -114,7 +216,7 @@ def show(opts: GlobalOptions) -> None:
         row = {
             "fleet": fleet.context.fleet,
             "context": fleet.name,
-            "root": fleet.context.anchor,
+            "root": fleet.root_fingerprint,
             "hub": next((hub.url for hub in trust.hubs), ""),
             "broker": next((hub.broker for hub in trust.hubs), ""),
             "trust": trust.version,
@@ -159,8 +261,11 @@ def show_trust(opts: GlobalOptions) -> None:
     issued = tables.format_time(document.issued_at)
     terminal.print_data(f"fleet {document.fleet}, version {document.version}, {issued}")
     for key in document.root.keys:
-        terminal.print_data(f"root      {key}")
-    for operator in document.operators:
+        suffix = "  recovery file" if key in recovery.spare_root_keys(document) else ""
+        terminal.print_data(f"root      {key}{suffix}")
+    for entry in recovery.entries(document):
+        terminal.print_data(f"recovery  {entry.key}  {entry.name}")
+    for operator in recovery.signing_operators(document):
         until = tables.format_time(operator.expires_at)
         terminal.print_data(f"operator  {operator.key}  {operator.name}, until {until}")
         if operator.scope != Scope():

@@ -28,9 +28,11 @@ from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
 from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
 from edge.names import KeyText, Short
-from edge.units import GIB, KIB, MIB
+from edge.units import GIB, MIB
 
-MAX_KEY_FILE_BYTES = 16 * KIB  # bytes; ours have under 600
+MAX_KEY_FILE_BYTES = 20 * MIB  # a recovery file includes the lists of trusted keys
+RECOVERY_HEADING = b"Tutti recovery file, format "
+RECOVERY_FORMAT = 1
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
 KDF_OPERATIONS = 3
 KDF_MEMORY = 256 * MIB
@@ -41,9 +43,9 @@ MAX_PASSPHRASE_LENGTH = 1024
 NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # noqa: S105
 _REUSED_PASSPHRASE: ContextVar[str | None] = ContextVar("reused_passphrase", default=None)
 
-KeyKind = Literal["root", "operator"]
+KeyKind = Literal["root", "operator", "recovery"]
 MISSING_KEY_HINTS: dict[KeyKind, str] = {
-    "root": "pass a copy of the key with --root-key",
+    "root": "pass a copy of the key, or the recovery file, with --root-key",
     "operator": "create a key here with `edgectl key make`",
 }
 """The advice for a missing root key or operator key file."""
@@ -94,7 +96,7 @@ def generate(kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF
     public = sealing.SigningKey(body[: sealing.SEED_BYTES]).public
     seal = _opening_key(body).public if kind == "operator" else ""
     plain = KeyFile(kind=kind, name=name, public=public, seal=seal, body=sealing.to_text(body))
-    return plain if passphrase is None else _encrypt(plain, body, passphrase, memory)
+    return plain if passphrase is None else encrypt(plain, body, passphrase, memory)
 
 
 def write(path: Path, key: KeyFile) -> None:
@@ -111,6 +113,8 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     if content is None:
         advice = f"run this on the machine that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}"
         raise KeyMissing(f"cannot sign: there is no key at {path}; {advice}")
+    if content.startswith(RECOVERY_HEADING):  # always encrypted, and FAT has no permissions
+        return split_recovery_file(path, content)[0]
     _check_private(path)
     try:
         return msgspec.json.decode(content, type=KeyFile)
@@ -118,6 +122,27 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
         raise StoreError(
             f"cannot read the key {path}: {error}; restore it from a backup"
         ) from error
+
+
+def split_recovery_file(path: Path, content: bytes) -> tuple[KeyFile, bytes]:
+    """Return the key and the fleet's record in a file of `edge.ctl.home.recovery_file`."""
+    heading, *lines = content.strip().splitlines()
+    try:
+        version = int(heading.removeprefix(RECOVERY_HEADING))
+        if version > RECOVERY_FORMAT:
+            raise StoreError(f"cannot read {path}: format {version} is too new; upgrade edgectl")
+        encoded_key, record = lines
+        key = msgspec.json.decode(encoded_key, type=KeyFile)
+    except (ValueError, *decoding.DECODE_ERRORS) as error:
+        raise damaged_recovery_file(path) from error
+    if key.kind != "recovery" or not key.is_locked:
+        raise damaged_recovery_file(path)
+    return key, record
+
+
+def damaged_recovery_file(path: Path) -> StoreError:
+    advice = "use another copy, or run `edgectl fleet recovery-file NEW` where a root key is"
+    return StoreError(f"cannot use {path}: the recovery file is damaged; {advice}")
 
 
 def decrypt_private_key_seeds(key: KeyFile, passphrase: str | None) -> bytes:
@@ -136,9 +161,10 @@ def decrypt_private_key_seeds(key: KeyFile, passphrase: str | None) -> bytes:
 
 
 def unlock_root_key(path: Path) -> sealing.SigningKey:
-    """Return the root key, asking for its passphrase when it has one."""
-    key = _read_kind(path, "root")
-    return sealing.SigningKey(decrypt_private_key_seeds(key, _ask_passphrase(key)))
+    """Return the root key in a key file or a recovery file, asking for any passphrase."""
+    key = _read_kind(path, "root", "recovery")
+    seeds = decrypt_private_key_seeds(key, ask_passphrase(key))
+    return sealing.SigningKey(seeds[: sealing.SEED_BYTES])
 
 
 def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
@@ -147,7 +173,7 @@ def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     ``instead`` is appended to the error message if there is no terminal to prompt on.
     """
     key = _read_kind(path, "operator")
-    body = decrypt_private_key_seeds(key, _ask_passphrase(key, instead))
+    body = decrypt_private_key_seeds(key, ask_passphrase(key, instead))
     return operator_key_from_seeds(key.name, body), body
 
 
@@ -164,10 +190,10 @@ def operator_key_from_seeds(name: str, body: bytes) -> OperatorKey:
     )
 
 
-def new_passphrase(subject: str) -> str:
+def new_passphrase(subject: str, instead: str = NO_PASSPHRASE_HINT) -> str:
     """Prompt twice for a new key's passphrase, or read it from ``EDGE_PASSPHRASE_FILE``."""
     from_file = _passphrase_from_file()
-    passphrase = _prompt(f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT)
+    passphrase = _prompt(f"New passphrase for {subject}: ", from_file, instead)
     if len(passphrase) < MIN_PASSPHRASE_LENGTH:
         raise ConfigError(f"the passphrase must have at least {MIN_PASSPHRASE_LENGTH} characters")
     if _prompt("Repeat the passphrase: ", from_file) != passphrase:
@@ -185,7 +211,8 @@ def reuse_passphrase(passphrase: str | None) -> Iterator[None]:
         _REUSED_PASSPHRASE.reset(token)
 
 
-def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
+def encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int = KDF_MEMORY) -> KeyFile:
+    """Return the key with ``body`` as its encrypted private part."""
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
     derived = _derive_key(passphrase, salt, KDF_OPERATIONS, memory)
@@ -211,9 +238,9 @@ def _opening_key(body: bytes) -> sealing.OpeningKey:
     return sealing.OpeningKey(body[sealing.SEED_BYTES :])
 
 
-def _read_kind(path: Path, kind: KeyKind) -> KeyFile:
+def _read_kind(path: Path, kind: KeyKind, *alternatives: KeyKind) -> KeyFile:
     key = read(path, kind)
-    if key.kind != kind:
+    if key.kind not in (kind, *alternatives):
         raise ConfigError(f"cannot use {path}: it is the {key.kind} key, not the {kind} key")
     return key
 
@@ -225,7 +252,8 @@ def _check_private(path: Path) -> None:
         raise ConfigError(f"{problem}; run `chmod 600 {path}`, or replace the key")
 
 
-def _ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
+def ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
+    """Return the passphrase of an existing key, or None if it has none."""
     if not key.is_locked:
         return None
     if (reused := _REUSED_PASSPHRASE.get()) is not None:

@@ -1,0 +1,286 @@
+"""Regains a fleet with its recovery file: a context, new keys, and the secrets.
+
+The hub's lists of trusted keys must continue those in the file. A hub can still withhold the newest
+ones, or forge some with a root key that was stolen later. So the user confirms the trusted keys
+before anything is signed or decrypted. The spare root key is never stored on this machine.
+"""
+
+import itertools
+import shlex
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.ctl.actions import recovery_setup, takeover
+from edge.ctl.fleet import bootstrap, root_keys, trust_chain
+from edge.ctl.fleet.fleet import (
+    OPERATOR_KEY_FILE,
+    ROOT_KEY_FILE,
+    Fleet,
+    normalise_hub_url,
+    open_fleet,
+)
+from edge.ctl.home import contexts, keys, trust_store
+from edge.ctl.home.keys import KeyFile, KeyKind
+from edge.ctl.home.recovery_file import RecoveryFile
+from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.secrets import sharing
+from edge.documents import Operator, Trust, codec
+from edge.errors import ConfigError, TrustError, Unreachable
+from edge.trust import recovery, root_history
+
+DEFAULT_OPERATOR = "recovered"
+KEY_FILES: dict[KeyKind, str] = {"root": ROOT_KEY_FILE, "operator": OPERATOR_KEY_FILE}
+NEW_CONTEXT_HINT = "recover into a new context with --context NAME"
+
+
+class RecoveryOptions(Struct, frozen=True, kw_only=True):
+    """The options of `edgectl fleet recover`."""
+
+    context: str
+    hub: str | None
+    operator: str | None
+    without: tuple[str, ...]
+    """The root keys and the names of the operators that the fleet must stop trusting."""
+    has_passphrase: bool
+    is_yes: bool
+
+
+class _UnknownHubError(TrustError):
+    """The fleet does not trust the hub's keys. The remedies need the context, so it is kept."""
+
+
+def default_context(file: RecoveryFile) -> str:
+    """Return the current context if it is for the file's fleet, or else the fleet's name."""
+    stored = contexts.load()
+    name = contexts.selected_context_name(stored)
+    current = stored.contexts.get(name)
+    return name if current and file.belongs_to(current) else file.record.context.fleet
+
+
+def recover(file: RecoveryFile, options: RecoveryOptions) -> None:
+    """Give this machine trusted keys and all secrets. It is safe to repeat after a failure."""
+    name = options.context
+    contexts.check_name(name)
+    existing = contexts.load().contexts.get(name)
+    if existing and not file.belongs_to(existing):
+        raise ConfigError(f"context {name!r} belongs to another fleet; {NEW_CONTEXT_HINT}")
+    url, key_lists = _find_hub(file, options.hub, existing.hub if existing else "")
+    folder = contexts.context_folder(name)
+    is_new = not (existing or folder.exists())
+    try:
+        if existing is None:
+            contexts.create_context(name, replace(file.record.context, hub=url))
+        with open_fleet(name) as fleet:
+            _connect(fleet, file, url, key_lists)
+            _regain(fleet, file, options)
+    except _UnknownHubError:
+        contexts.use(name)
+        raise
+    except BaseException:
+        if is_new and not (folder / ROOT_KEY_FILE).exists():  # forget the unconfirmed lists
+            contexts.remove(name)
+        raise
+
+
+def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, tuple[bytes, ...]]:
+    """Return the first URL that answers, and its unverified lists that are newer than the file."""
+    trust = file.record.trusted_keys
+    urls = (given,) if given else (known, file.record.context.hub, *(e.url for e in trust.hubs))
+    problems = []
+    for url in dict.fromkeys(normalise_hub_url(each) for each in urls if each):
+        try:
+            return url, bootstrap.download_key_lists(url, trust.version)
+        except Unreachable as error:
+            problems.append(str(error))
+    if not problems:
+        raise ConfigError(f"{file.path} is older than the fleet's hub; add --hub URL")
+    advice = "if the hub has moved, add --hub URL; if it is lost, run `edge-hub restore` first"
+    raise CommandExit(ExitCode.UNREACHABLE, f"{problems[0]}; {advice}")
+
+
+def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[bytes]) -> None:
+    """Verify the lists of the file and the hub, and check that the hub is the fleet's."""
+    _store_newer_lists(fleet, (each.encode() for each in file.record.key_lists), str(file.path))
+    _store_newer_lists(fleet, key_lists, url)
+    _require_trusted_file(fleet, file)
+    fleet.context = replace(fleet.context, hub=url)
+    try:
+        info = fleet.snapshot.hub_info()
+    except TrustError as error:
+        raise _UnknownHubError(
+            error.reason,
+            f"{error}; if this hub is yours, run `edgectl hub restore` (an empty hub) or "
+            f"`edgectl hub adopt` (new keys or a new address) with --root-key {file.path}, "
+            "then run this command again",
+        ) from error
+    if info.asks_for:  # the devices may have a newer list, with which ours would conflict
+        problem = "the restored hub is still collecting documents from the devices"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; try again in a minute")
+    contexts.update(fleet.name, fleet.context)
+    root_keys.sync_key_lists(fleet)
+
+
+def _store_newer_lists(fleet: Fleet, key_lists: Iterable[bytes], origin: str) -> None:
+    for data in key_lists:
+        known = fleet.ledger.trust
+        if known is None or codec.parse_unverified(data).counter > known.counter:
+            verdict = fleet.store.verify_and_store_document(data, fleet.now())
+            trust_store.require_verified_document(verdict, f"the key list from {origin}")
+
+
+def _require_trusted_file(fleet: Fleet, file: RecoveryFile) -> None:
+    if file.root.public in fleet.trusted_keys.root.keys:
+        return
+    why = "its creation was never completed; use the previous recovery file"
+    if file.root.public in root_history.removed_keys(fleet.ledger):
+        why = "it was replaced; use the newer recovery file"
+    raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot recover with {file.path}: {why}")
+
+
+def _regain(fleet: Fleet, file: RecoveryFile, options: RecoveryOptions) -> None:
+    local = _read_local_keys(fleet)
+    draft = _without_keys(fleet, options.without)
+    name = _choose_name(draft, local.get("operator"), options.operator)
+    own = {file.root.public, file.entry.key, *(each.public for each in local.values())}
+    _confirm_keys(fleet, file, draft, own, is_yes=options.is_yes)
+    passphrase = None
+    is_operator_new = "operator" not in local
+    if missing := [kind for kind in KEY_FILES if kind not in local]:
+        if options.has_passphrase:
+            passphrase = keys.new_passphrase("this machine's new keys")
+        else:
+            terminal.print_message(f"warning: the new keys in {fleet.folder} have no passphrase")
+    for kind in missing:
+        local[kind] = keys.generate(kind, draft.fleet if kind == "root" else name, passphrase)
+        keys.write(fleet.folder / KEY_FILES[kind], local[kind])
+    contexts.use(fleet.name)
+    steps = list(_removal_commands(draft, own))
+    draft = _with_operator(recovery_setup.with_entry(draft, file), local["operator"], name, fleet)
+    roots = (*draft.root.keys, file.root.public, local["root"].public)
+    recovery_setup.publish_changes(fleet, draft, roots, file.root)
+    with keys.reuse_passphrase(passphrase if is_operator_new else None):
+        lacking = _regain_secrets(fleet, file, is_yes=options.is_yes)
+    terminal.print_message(f"this machine has a root key, and is operator {name} of {draft.fleet}")
+    if steps:
+        terminal.print_message("next: of these commands, run those for the lost machine's keys:")
+    for step in steps:
+        terminal.print_message(f"  {step}")
+    if lacking:
+        raise CommandExit(ExitCode.FAILURE, f"did not recover {lacking}; see the warnings above")
+
+
+def _read_local_keys(fleet: Fleet) -> dict[KeyKind, KeyFile]:
+    """Return the keys that were not lost, or that an interrupted recovery has created."""
+    local: dict[KeyKind, KeyFile] = {}
+    fleet_wide = {each.key for each in fleet.trusted_keys.operators if not each.scope.name}
+    unfit = {*fleet.ledger.operators, *fleet.snapshot.restricted_keys()} - fleet_wide
+    unfit.update(root_history.removed_keys(fleet.ledger))
+    for kind, file_name in KEY_FILES.items():
+        path = fleet.folder / file_name
+        if path.exists():
+            key = keys.read(path, kind)
+            if key.public in unfit:
+                raise ConfigError(f"the key {path} is restricted or removed; {NEW_CONTEXT_HINT}")
+            local[kind] = key
+    return local
+
+
+def _without_keys(fleet: Fleet, unwanted: tuple[str, ...]) -> Trust:
+    """Former keys may be named too, so that the same command can be repeated."""
+    known = {each.name for each in fleet.ledger.operators.values()}
+    known.update(key for each in fleet.ledger.roots for key in each.keys)
+    if unknown := sorted(set(unwanted) - known):
+        raise not_found(f"cannot use --without {unknown[0]}: there is no such operator or root key")
+    trust = fleet.trusted_keys
+    root = replace(trust.root, keys=tuple(key for key in trust.root.keys if key not in unwanted))
+    operators = tuple(each for each in trust.operators if each.name not in unwanted)
+    return replace(trust, root=root, operators=operators)
+
+
+def _choose_name(trust: Trust, key: KeyFile | None, wanted: str | None) -> str:
+    """Return a name for this machine's operator that replaces no other operator."""
+    names = {each.key: each.name for each in trust.operators}
+    if key and key.public in names:
+        return names[key.public]
+    if wanted and (wanted in names.values() or recovery.is_entry_name(wanted)):
+        raise ConfigError(f"cannot use --operator {wanted}: the name is taken; choose another")
+    numbered = (f"{DEFAULT_OPERATOR}-{number}" for number in itertools.count(2))
+    candidates = itertools.chain([wanted or (key.name if key else DEFAULT_OPERATOR)], numbered)
+    return next(each for each in candidates if each not in names.values())
+
+
+def _with_operator(draft: Trust, key: KeyFile, name: str, fleet: Fleet) -> Trust:
+    now = fleet.now()
+    if any(each.key == key.public and each.expires_at > now for each in draft.operators):
+        return draft
+    expires_at = now + trust_chain.OPERATOR_KEY_LIFETIME
+    operator = Operator(name=name, key=key.public, seal=key.seal, expires_at=expires_at)
+    return trust_chain.with_trusted_operator(draft, operator, draft.version, now)
+
+
+def _confirm_keys(
+    fleet: Fleet, file: RecoveryFile, draft: Trust, own: set[str], *, is_yes: bool
+) -> None:
+    terminal.print_message(
+        "after this recovery, remove the lost machine's keys with `edgectl root remove` and "
+        "`edgectl operator remove`; if it may be stolen, also replace the hub's keys and secrets"
+    )
+    changed = tables.format_time(draft.issued_at)
+    terminal.print_message(f"these keys stay trusted (last changed {changed}):")
+    recorded = dict(_describe_keys(file.record.trusted_keys))
+    for identity, text in _describe_keys(draft):
+        if identity[0] not in own:
+            suffix = "" if recorded.get(identity) == text else " (newer than the recovery file)"
+            terminal.print_message(f"  {text}{suffix}")
+    for key in fleet.snapshot.restricted_keys().values():
+        if not key.is_removed:
+            terminal.print_message(f"  {key.title} {key.key}")
+    terminal.print_message("If a root key or an operator should not be there, add --without.")
+    terminal.require_confirmation(
+        "Recover the fleet with these keys?",
+        "nothing was changed; check the list, and add --yes",
+        is_yes=is_yes,
+    )
+
+
+def _describe_keys(trust: Trust) -> Iterator[tuple[tuple[str, ...], str]]:
+    """Yield the public keys of each entry, beginning with its signing key, and its description."""
+    for key in trust.root.keys:
+        yield (key,), f"root key {key}"
+    for operator in trust.operators:
+        scope = tables.format_permission_scope(operator.scope)
+        text = f"operator {operator.name} {operator.key} {scope}".rstrip()
+        yield (operator.key, operator.seal), text
+    for hub in trust.hubs:
+        yield (hub.key,), f"hub {hub.url} {hub.key}"
+
+
+def _removal_commands(trust: Trust, own: set[str]) -> Iterator[str]:
+    for key in trust.root.keys:
+        if key not in own and key not in recovery.spare_root_keys(trust):
+            yield f"edgectl root remove {key}"
+    for operator in recovery.signing_operators(trust):
+        if operator.key not in own:
+            yield f"edgectl operator remove {shlex.quote(operator.name)}"
+
+
+def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
+    """Encrypt the secrets for this machine; name those that it still lacks."""
+    key = sharing.DecryptionKey(public=file.entry.key, opener=file.opener)
+    listed = {each.key for each in fleet.trusted_keys.operators}
+    removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}
+    for name in takeover.lapsed_operators(fleet):
+        # A removed key may have been stolen, so --yes covers only the expired ones.
+        pending = takeover.prepare(fleet, name, close_tokens=name in removed)
+        is_needed = pending.values if name in removed else pending.count
+        if is_needed and takeover.confirm(fleet, pending, is_yes=is_yes and name not in removed):
+            takeover.complete(fleet, pending, key)
+        elif is_needed:
+            advice = "to accept the list, run this command again at a terminal"
+            terminal.print_message(f"warning: nothing of {name} was signed; {advice}")
+    values = sharing.fetch_values(fleet)
+    lacking = sharing.share_secrets(fleet, key, operators=[fleet.local_operator], values=values)
+    return sharing.format_titles(e for e in values if e.name in lacking)

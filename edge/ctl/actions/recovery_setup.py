@@ -1,0 +1,138 @@
+"""Creates or replaces the fleet's recovery file, and checks it for `edgectl doctor`.
+
+The file is written before the fleet trusts it, and the previous file is revoked only once the new
+one can decrypt the secrets. So one of them works at every moment, and a repeat completes the job.
+"""
+
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from edge.ctl.fleet import root_keys, trust_chain
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.home import keys, recovery_file
+from edge.ctl.home.recovery_file import RecoveryFile
+from edge.ctl.output import findings, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.findings import Finding
+from edge.ctl.secrets import sealed, sharing
+from edge.documents import Trust
+from edge.errors import ConfigError
+from edge.sealing import SigningKey
+from edge.text_utils import pluralise
+from edge.trust import Ledger, authority, recovery, root_history
+
+
+def set_up(fleet: Fleet, path: Path, root_key: Path | None, *, is_yes: bool) -> RecoveryFile:
+    """Make ``path`` the fleet's only recovery file, and create it unless it exists."""
+    root_keys.sync_key_lists(fleet)
+    _require_access_to_secrets(fleet)
+    file = _unlock_own_file(fleet, path) if path.exists() else None
+    previous = [key for key in _spare_keys(fleet) if not (file and key == file.root.public)]
+    if previous:
+        terminal.require_confirmation(
+            "Replace the fleet's recovery file? All copies of the previous one stop working.",
+            "the fleet already has a recovery file; to replace it, add --yes",
+            is_yes=is_yes,
+        )
+    signer = fleet.root_key(root_key)
+    if file is None:
+        passphrase = keys.new_passphrase("the recovery file", "")
+        file = recovery_file.create(path, passphrase, fleet.context, fleet.store.chain)
+    elif not previous and file.entry in fleet.trusted_keys.operators:
+        terminal.print_message(f"note: {path} keeps its keys; to replace them, choose a new name")
+    try:
+        _activate(fleet, file, signer, previous)
+    except BaseException:
+        terminal.print_message(f"keep {path}, and run this command again to complete it")
+        raise
+    return file
+
+
+def _activate(fleet: Fleet, file: RecoveryFile, signer: SigningKey, previous: list[str]) -> None:
+    trust = with_entry(fleet.trusted_keys, file)
+    publish_changes(fleet, trust, (*trust.root.keys, file.root.public), signer)
+    values = sharing.fetch_values(fleet) if trust.hubs else []
+    lacking = sharing.share_secrets(fleet, operators=[file.entry], values=values)
+    retired = [each for each in recovery.entries(trust) if each != file.entry]
+    at_risk = [e for e in values if e.name in lacking and any(e.copy_for(r.key) for r in retired)]
+    if at_risk:
+        problem = f"the new file lacks {sharing.format_titles(at_risk)}"
+        raise CommandExit(ExitCode.FAILURE, f"the previous recovery file is still valid: {problem}")
+    remaining = tuple(each for each in trust.operators if each not in retired)
+    roots = tuple(key for key in fleet.trusted_keys.root.keys if key not in previous)
+    publish_changes(fleet, replace(fleet.trusted_keys, operators=remaining), roots, file.root)
+    if previous:
+        advice = "if it was stolen, also replace the hub's keys and the secrets"
+        terminal.print_message(f"revoked the previous recovery file; {advice}")
+    recovery_file.update(file, fleet.context, fleet.store.chain)
+    if titles := sharing.format_titles(each for each in values if each.name in lacking):
+        raise CommandExit(ExitCode.FAILURE, f"the recovery file is valid, but lacks {titles}")
+
+
+def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
+    """Return the list with the file's entry, which an older edgectl may have changed or removed."""
+    entry = file.entry
+    if entry in trust.operators:
+        return trust
+    others = (each for each in trust.operators if each.name != entry.name and each.key != entry.key)
+    return replace(trust, operators=(*others, entry))
+
+
+def publish_changes(fleet: Fleet, draft: Trust, roots: tuple[str, ...], signer: SigningKey) -> None:
+    """Submit a list with the draft's operators and these root keys, unless nothing would change."""
+    current = fleet.trusted_keys
+    version = fleet.store.next_document_version("trust")
+    document = trust_chain.with_root_keys(draft, roots, version, fleet.now())
+    if (document.root, document.operators) != (current.root, current.operators):
+        root_keys.publish_key_list(fleet, document, signer)
+
+
+def _spare_keys(fleet: Fleet) -> list[str]:
+    """Return the root keys in recovery files, even if an older edgectl has removed the entry."""
+    names = {each.name for each in fleet.ledger.operators.values()}
+    return [key for key in fleet.trusted_keys.root.keys if recovery.entry_name(key) in names]
+
+
+def _require_access_to_secrets(fleet: Fleet) -> None:
+    fleet.require_full_operator()
+    operator = fleet.local_operator
+    problem = "cannot encrypt the secrets for a recovery file"
+    if operator.scope.name:
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: only an operator without a scope can")
+    if operator.expires_at <= fleet.now():
+        advice = f"run `edgectl operator renew {operator.name}`"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: your key has expired; {advice}")
+
+
+def _unlock_own_file(fleet: Fleet, path: Path) -> RecoveryFile:
+    advice = "choose a new name"
+    file = recovery_file.unlock(path)
+    if not file.belongs_to(fleet.context):
+        raise ConfigError(f"cannot use {path}: it belongs to another fleet; {advice}")
+    if file.root.public in root_history.removed_keys(fleet.ledger):
+        raise ConfigError(f"cannot use {path}: this recovery file was replaced; {advice}")
+    return file
+
+
+def diagnose(trust: Trust, ledger: Ledger) -> Finding:
+    """Check that one recovery file covers all secrets. It is never more than a warning."""
+    entries = recovery.entries(trust)
+    advice = "edgectl fleet recovery-file FILE, on the machine with the root key"
+    if not recovery.spare_root_keys(trust):
+        text = "there is no recovery file, which regains the fleet if your keys are lost"
+    elif entries[1:]:
+        text = "the replacement of the recovery file is unfinished, so two files are valid"
+    elif entries[0].expires_at < authority.TIMESTAMP_MAX:
+        text = "an older edgectl has made the recovery file's access to secrets expire"
+    elif count := _count_missing_values(ledger, sealed.OPERATOR_PREFIX + entries[0].key):
+        text = f"the recovery file cannot decrypt {pluralise(count, 'secret value')}"
+        advice = "edgectl secret sync"
+    else:
+        return findings.passed_finding("recovery", "the fleet has a recovery file")
+    return findings.warning_finding("recovery", text, advice)
+
+
+def _count_missing_values(ledger: Ledger, recipient: str) -> int:
+    copies = ledger.secrets.values()
+    return sum(each.get(recipient, 0) < sealed.newest_secret_version(each) for each in copies)
