@@ -223,6 +223,20 @@ def test_a_key_with_a_passphrase_is_rotated_before_the_hub_is_adopted(tmp_path):
         enrol_device(site, "n1", join_file(site))
 
 
+@pytest.mark.long
+def test_a_machine_that_joined_after_the_rotations_restores_a_lost_hub(site):
+    assert run(*ROTATE) == run(*ROTATE) == 0
+    machine = new_machine(site, "new")
+    site.stop()
+    shutil.rmtree(site.state)
+    options = ("--fingerprint", site.init(), "--root-key", str(root_file()))
+    site.start()
+    machine.edgectl("hub", "restore", site.url, *options)
+    new_machine(site, "early", open_fleet().context.anchor)
+    assert run(*ROTATE) == 0
+    assert len(deploy_keys_on_new_machine(site, "late")) == 1
+
+
 class Killed(BaseException):
     """The process has ended, so nothing more is written or sent."""
 
