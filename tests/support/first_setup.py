@@ -1,6 +1,7 @@
 """Sets up a fleet from scratch as the manuals describe, counting commands and time.
 
-`tutti` follows docs/start/first-fleet.md; `swarm` follows Docker's manual, with Debian's package.
+`tutti` follows docs/start/first-fleet.md, but saves a machine by running edgectl on the hub.
+`swarm` follows Docker's manual, with Debian's package.
 Configuring the lab's plain-HTTP registry is not counted for either.
 """
 
