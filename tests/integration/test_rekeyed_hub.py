@@ -2,12 +2,17 @@
 
 import json
 import os
+import re
 import shutil
+import subprocess
 
 import pytest
 
+from edge import tls
 from edge.ctl.fleet import bootstrap
 from edge.ctl.home import keys
+from edge.ctl.hub import http_client
+from edge.ctl.hub.api import HubClient
 from edge.ctl.output.exits import ExitCode
 from edge.documents import codec
 from edge.errors import TrustError
@@ -128,3 +133,28 @@ def test_operators_follow_the_hub_to_its_spare_url(site):
     for other, words in zip(others, commands, strict=True):
         other.edgectl(*words)
         assert other.edgectl("get", "nodes").stderr == site.edgectl("get", "nodes").stderr
+
+
+def hub_info(site):
+    address = http_client.parse_address(site.url)
+    with http_client.HubConnection(address, tls.unverified_context()) as connection:
+        return HubClient(connection).info()
+
+
+def test_an_external_broker_works_with_its_new_files(site, tmp_path):
+    site.stop()
+    broker = f"mqtts://127.0.0.1:{hubs.free_port()}"
+    lines = (f'url = "{site.url}"', f'listen = "127.0.0.1:{site.port}"', f'broker = "{broker}"')
+    (site.state / "hub.toml").write_text("\n".join(lines))
+    config = tmp_path / "broker/mosquitto.conf"
+    edge_hub(site, "broker", config.parent, "--for", "mosquitto")
+    on_loopback = re.sub(r"(?m)^listener \d+$", r"\g<0> 127.0.0.1", config.read_text())
+    config.write_text(f"user root\n{on_loopback}")
+    rekey(site)
+    edge_hub(site, "broker", config.parent, "--for", "mosquitto")
+    site.until("the hub waits", lambda: hub_info(site).lacks_broker)
+    with subprocess.Popen(["mosquitto", "-c", config]) as process:
+        try:
+            site.until("the hub connects", lambda: not hub_info(site).lacks_broker)
+        finally:
+            process.terminate()
