@@ -35,14 +35,6 @@ def acting_as(machine):
         yield patch
 
 
-@contextmanager
-def only_the_root_key(shop):
-    (key,) = shop.site.home.rglob("operator.key")
-    hidden = key.rename(key.with_suffix(".hidden"))
-    yield
-    hidden.rename(key)
-
-
 def readable(machine, prefix=""):
     """Return name → version and content of the secrets that an operator can decrypt."""
     with acting_as(machine), open_fleet() as fleet:
@@ -175,7 +167,7 @@ def test_a_renewed_key_gets_what_it_missed_and_a_narrowed_one_loses_nothing(shop
 
 def test_an_operator_who_cannot_decrypt_a_secret_keeps_it_for_those_who_can(shop):
     shop.operator("lena").edgectl("secret", "generate", "lena/pw")
-    with only_the_root_key(shop):
+    with shop.only_the_root_key():
         blind = shop.operator("blind")
         shop.ec("operator", "remove", "lena", "--yes", code=1)
     assert "secret sync" in blind.edgectl("operator", "countersign", "lena", "--yes").stderr
@@ -202,11 +194,11 @@ def adopt_new_hub(site):
 def test_the_last_usable_key_stays_and_the_only_reader_hands_over(alone):
     alone.ec("secret", "generate", "db/pw")
     values = readable(alone.site)
-    with only_the_root_key(alone):
+    with alone.only_the_root_key():
         heir = alone.operator("heir", "--expires", "1s")
     wait_for_an_expiry(alone)
     alone.ec("operator", "remove", "operator", code=1)
-    with only_the_root_key(alone):
+    with alone.only_the_root_key():
         alone.ec("operator", "renew", "heir")
     (root,) = alone.site.home.rglob("root.key")
     with acting_as(heir) as patch:

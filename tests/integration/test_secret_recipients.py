@@ -4,6 +4,7 @@ Neither a leaked join file nor a removed or scoped operator leads to a secret.
 """
 
 import shutil
+from contextlib import contextmanager
 
 import pytest
 
@@ -43,6 +44,13 @@ class Shop:
         command = other.edgectl("key", "make", "--name", name, "--no-passphrase").stdout
         self.ec(*command.split()[1:], *limits)
         return other
+
+    @contextmanager
+    def only_the_root_key(self):
+        (key,) = self.site.home.rglob("operator.key")
+        hidden = key.rename(key.with_suffix(".hidden"))
+        yield
+        hidden.rename(key)
 
     def held(self, *names):
         """Return device → its secrets."""
@@ -240,10 +248,8 @@ def test_revoking_works_after_the_signer_of_the_list_is_gone(shop):
 
     old = new_token()
     shop.operator("lost").edgectl("token", "revoke", old, "--yes")
-    (key,) = shop.site.home.rglob("operator.key")
-    hidden = key.rename(key.with_suffix(".hidden"))  # so only the root key is at hand
-    shop.ec("operator", "remove", "lost")
-    hidden.rename(key)
+    with shop.only_the_root_key():
+        shop.ec("operator", "remove", "lost")
     new = new_token()
     assert old in shop.ec("token", "revoke", new, "--yes", code=1).stderr
     shop.ec("token", "revoke", new, "--yes", given=b"y\n")

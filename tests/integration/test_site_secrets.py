@@ -145,7 +145,8 @@ def test_closed_site_loses_its_value_and_none_is_generated_over_it(shop):
 
 
 def test_generate_reports_the_values_that_this_operator_lacks(shop):
-    ben = shop.operator("ben")
+    with shop.only_the_root_key():
+        ben = shop.operator("ben")
     command = ("secret", "generate", "shop/pw", "--yes", "--site", "shop-1")
     assert "shop/pw~shop-1" in ben.edgectl(*command).stderr
     enrol(shop, "shop-1", "a3")
