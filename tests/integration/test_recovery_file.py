@@ -24,7 +24,7 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.secrets import registry_logins
 from edge.documents import KeySet
-from edge.errors import StoreError
+from edge.errors import StoreError, WireError
 from edge.sealing import SigningKey
 from edge.units import DAY, MIB
 from tests.support import fake_devices, hubs, programs, registries
@@ -177,6 +177,8 @@ def test_doctor_advises_a_file_whose_entry_is_no_operator(unprotected):
         office.run("old", "token create --site a")
         devices.join("n1", office.out)
         office.site.until("the fleet is healthy", lambda: not office.run("old", "doctor", None))
+        office.set_secret("old", "shop/gone", b"gone")
+        office.run("old", "secret remove shop/gone --yes")
         before = office.doctor("old")
         office.run("old", f"fleet recovery-file {office.file}")
         assert "recovery" in before
@@ -345,6 +347,35 @@ def test_a_hub_cannot_add_keys_and_those_of_a_thief_can_be_left_out(office, monk
     assert office.secrets("new") == SECRETS
     assert stolen not in office.trusted_keys("new").root.keys
     office.run("thief", "get nodes", ExitCode.NOT_ALLOWED)
+
+
+@pytest.mark.long
+def test_an_updated_file_rejects_the_lists_of_a_former_root_key(office, monkeypatch, tmp_path):
+    former = keys.unlock_root_key(tmp_path / "old/contexts/shop/root.key")
+    forged = documents.sign(replace(office.trusted_keys(), version=100), former)
+    office.run("old", "root rotate")
+    office.run("old", f"fleet recovery-file {office.file}")
+    monkeypatch.setattr(bootstrap, "download_key_lists", lambda *_: (forged,))
+    office.recover("new", code=ExitCode.NOT_ALLOWED)
+    assert office.is_blank("new")
+
+
+@pytest.mark.long
+def test_nothing_is_signed_while_a_restored_hub_collects_documents(office, monkeypatch):
+    trusted = office.trusted_keys()
+    info = HubClient.info
+    monkeypatch.setattr(HubClient, "info", lambda hub: replace(info(hub), asks_for="trust"))
+    office.recover("new", code=ExitCode.FAILURE)
+    assert office.trusted_keys() == trusted
+
+
+@pytest.mark.long
+def test_another_server_at_the_former_address_counts_as_a_moved_hub(office, monkeypatch):
+    def answer(*_):
+        raise WireError("not a list")
+
+    monkeypatch.setattr(bootstrap, "download_key_lists", answer)
+    office.recover("new", code=ExitCode.UNREACHABLE)
 
 
 def fail_from_step(patch, first):

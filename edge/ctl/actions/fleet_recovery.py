@@ -28,7 +28,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import sharing
 from edge.documents import Operator, Trust, codec
-from edge.errors import ConfigError, TrustError, Unreachable
+from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.trust import recovery, root_history
 
 DEFAULT_OPERATOR = "recovered"
@@ -93,7 +93,7 @@ def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, t
     for url in dict.fromkeys(normalise_hub_url(each) for each in urls if each):
         try:
             return url, bootstrap.download_key_lists(url, trust.version)
-        except Unreachable as error:
+        except (RequestError, TrustError, Unreachable, WireError) as error:  # or another server
             problems.append(str(error))
     if not problems:
         raise ConfigError(f"{file.path} is older than the fleet's hub; add --hub URL")
