@@ -33,11 +33,11 @@ class BrokerAccess(Struct, kw_only=True):
     _context: ssl.SSLContext | None = None
 
     def passwords(self) -> Iterator[bytes | None]:
-        """Yield the passwords to try: the newest, then the one that the broker last accepted."""
+        """Yield the passwords to try: the newest, then those that the broker may still have."""
         newest = self.read_password() if self.read_password else None
         yield newest
-        if self.accepted and (previous := self.accepted.read()) not in {None, newest}:
-            yield previous
+        if self.accepted:
+            yield from (each for each in self.accepted.read() if each != newest)
 
     def login(self, password: bytes | None) -> MqttLogin | None:
         """Return the user name and password, or None for an anonymous connection."""

@@ -1,11 +1,12 @@
 """Keeps the password that a broker last accepted, until it accepts a newer one.
 
-A broker may load a rotated password much later than the device gets it. The files are copies of the
-signed secrets, so they are encrypted for this device.
+A broker may load a rotated password much later than the device gets it. A standby does not log in,
+so it keeps the last few values. The files are copies of the signed secrets, so they are encrypted
+for this device.
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Mapping
 from contextlib import suppress
 
 from edge import trust
@@ -18,10 +19,12 @@ from node.desired.agent import Agent
 from node.device.store import StateStore
 
 FOLDER = "broker-passwords"
+RECENT_VALUES_MAX = 3
+"""The newest value, the previous one, and a mistyped one in between."""
 
 
 class AcceptedPassword:
-    """The stored password of one user at one broker."""
+    """The stored passwords of one user at one broker."""
 
     def __init__(self, agent: Agent, replica: Replica, entry: Run | Collect) -> None:
         self.warning = ""
@@ -29,23 +32,32 @@ class AcceptedPassword:
         self._agent = agent
         self._slot = replica.slot
         self._secret = f"{replica.deployment}/{entry.password_secret}"
-        self._path = _path(replica, entry)
+        self._path = _path(replica.deployment, entry)
 
-    def read(self) -> bytes | None:
-        return self._decrypt(self._agent.device.store.read_file(self._path))
+    def read(self) -> list[bytes]:
+        """Return the password that has last worked, then the later ones from the newest."""
+        store = self._agent.device.store
+        paths = (self._path, *_recent_files(store, self._path))
+        passwords = dict.fromkeys(self._decrypt(store.read_file(path)) for path in paths)
+        return [each for each in passwords if each is not None]
 
     def record_login(self, password: bytes) -> None:
-        """Store a password that has worked if it is the newest, and warn if it is not."""
-        device = self._agent.device
-        for signed in device.store.envelopes(f"secret/{self._secret}/{device.identity.device}"):
+        """Store a password that has worked, delete the older ones, and warn of a newer one."""
+        store = self._agent.device.store
+        newest = _signed_secret(self._agent, self._secret)
+        recent = _recent_files(store, self._path)
+        for index, signed in enumerate([newest, *map(store.read_file, recent)]):
             if self._decrypt(signed) == password:
-                self.warning = ""
-                if signed != device.store.read_file(self._path):
-                    with suppress(StoreError):  # the next login tries again
-                        device.store.remove_file(self._path)  # this works on a full disk too
-                        device.store.write_synced(self._path, signed)
-                return
-        if not self.warning:
+                with suppress(StoreError):  # the next login tries again
+                    if signed != store.read_file(self._path):
+                        store.remove_file(self._path)  # this works on a full disk too
+                        store.write_synced(self._path, signed)
+                    for path in recent[index:]:
+                        store.remove_file(path)
+                break
+        if self._decrypt(newest) == password:
+            self.warning = ""
+        elif not self.warning:
             self.warning = f"the MQTT broker accepts only the previous value of {self._secret}"
             self._agent.emit_event("old password", self._slot, self.warning)
 
@@ -58,22 +70,46 @@ class AcceptedPassword:
         return None
 
 
-def needed_files(replicas: Iterable[Replica]) -> set[str]:
+def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
+    """Map the file of each login that this device may need to its secret's name and version."""
+    versions = agent.device.secret_versions()
+    workloads = [(e.deployment, e.workload) for e in (*agent.replicas(), *agent.standby_replicas())]
+    workloads += [(e.name, w) for e in agent.ledger.deployments.values() for w in e.workloads]
     return {
-        _path(replica, entry)
-        for replica in replicas
-        for entry in (replica.workload.run, *replica.workload.collect)
-        if entry and entry.password_secret and replica.secrets
+        _path(deployment, entry): (secret, versions[secret])
+        for deployment, workload in workloads
+        for entry in (workload.run, *workload.collect)
+        if entry and (secret := f"{deployment}/{entry.password_secret}") in versions
     }
 
 
-def keep_only(store: StateStore, needed: set[str]) -> None:
+def keep_recent(agent: Agent, logins: Mapping[str, tuple[str, int]]) -> None:
+    """Delete unused passwords, and copy the newest ones; raise `StoreError` on failure."""
+    store = agent.device.store
+    needed = {each for path in logins for each in (path, *_recent_files(store, path))}
     for path in store.list_files(FOLDER) - needed:
-        with suppress(StoreError):
-            store.remove_file(path)
+        store.remove_file(path)
+    for path, (secret, version) in logins.items():
+        signed = _signed_secret(agent, secret)
+        copy = f"{path.removesuffix('json')}{version:020}.json"
+        if signed and signed not in map(store.read_file, (path, copy)):
+            store.write_synced(copy, signed)
+        for outdated in _recent_files(store, path)[RECENT_VALUES_MAX:]:
+            store.remove_file(outdated)
 
 
-def _path(replica: Replica, entry: Run | Collect) -> str:
+def _signed_secret(agent: Agent, name: str) -> bytes:
+    envelopes = agent.device.store.envelopes(f"secret/{name}/{agent.device.identity.device}")
+    return envelopes[-1] if envelopes else b""
+
+
+def _recent_files(store: StateStore, path: str) -> list[str]:
+    """Return the files with a login's recent values, newest first."""
+    others = store.list_files(FOLDER) - {path}
+    return sorted((e for e in others if e.startswith(path.removesuffix("json"))), reverse=True)
+
+
+def _path(deployment: str, entry: Run | Collect) -> str:
     broker = mqtt_trigger.parse_trigger_url(entry.topic)._replace(topic="")
-    login = (replica.deployment, entry.password_secret, entry.username, *broker)
+    login = (deployment, entry.password_secret, entry.username, *broker)
     return f"{FOLDER}/{hashlib.sha256(repr(login).encode()).hexdigest()[:32]}.json"

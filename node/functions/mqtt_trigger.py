@@ -70,6 +70,8 @@ class MqttTrigger(Struct, kw_only=True):
     """Called when an attempt has reached the broker, whether it has subscribed or failed."""
     routes: BrokerRoutes | None = None
     """None if the broker's address is fixed."""
+    is_refused: bool = False
+    """Whether the broker refused the last attempt that has ended."""
     _subscribed: set[BrokerAddress] = set()
 
     async def run(self) -> None:
@@ -105,6 +107,7 @@ class MqttTrigger(Struct, kw_only=True):
             began_at = clock()
             try:
                 end = _explain_disconnect(await self._log_in_and_listen(address))
+                self.is_refused = end.is_refusal
             except EdgeError as error:
                 end = Disconnected(reason=str(error), is_refusal=True)
             if self.locate_broker() not in self._subscribed:

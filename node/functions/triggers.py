@@ -4,6 +4,7 @@ A trigger puts messages into the function's inbox, and `node.runs` starts the ru
 """
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 
@@ -47,7 +48,7 @@ class FunctionTriggers(Struct, kw_only=True):
     """The event that the reconciler sets after each pass, so that the triggers are updated."""
     _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(default_factory=dict)
     _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
-    _password_files: set[str] | None = None
+    _logins: dict[str, tuple[str, int]] | None = None
 
     async def run(self) -> None:
         """Start and stop triggers as functions change, until cancelled."""
@@ -70,14 +71,15 @@ class FunctionTriggers(Struct, kw_only=True):
                     task = group.create_task(self._run_trigger(wanted[slot]))
                     self._tasks[slot] = (self._config(wanted[slot]), task)
                 await self.changed.wait()
-                self._remove_unused_passwords()
+                self._update_passwords()
 
-    def _remove_unused_passwords(self) -> None:
+    def _update_passwords(self) -> None:
         """This includes those of ``collect``, whose service is not loaded without a replica."""
-        needed = broker_password.needed_files(self.agent.replicas())
-        if needed != self._password_files:
-            self._password_files = needed
-            broker_password.keep_only(self.agent.device.store, needed)
+        logins = broker_password.find_logins(self.agent)
+        if logins != self._logins:
+            with suppress(StoreError):  # the next pass tries again
+                broker_password.keep_recent(self.agent, logins)
+                self._logins = logins
 
     def _config(self, function: Replica) -> TriggerConfig:
         run = function.workload.run

@@ -127,7 +127,9 @@ class ReadingCollector(Struct, OptionalService):
         summaries: dict[CollectProblem, set[str]] = {problem: set() for problem in PROBLEMS}
         for key, subscription in self._subscriptions.items():
             stale_after = subscription.replica.workload.stale_after
-            for problem, summary in subscription.sink.current_problems(stale_after).items():
+            is_refused = subscription.trigger.is_refused
+            current = subscription.sink.current_problems(stale_after, is_refused=is_refused)
+            for problem, summary in current.items():
                 summaries[problem].add(summary)
             if (password := subscription.trigger.access.accepted) and password.warning:
                 summaries[OLD_PASSWORD].add(f"{key.source}: {password.warning}")

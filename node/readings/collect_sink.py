@@ -184,7 +184,9 @@ class ReadingSink:
         earlier = self._incidents.get(problem, _Incident(example, 0, 0.0))
         self._incidents[problem] = _Incident(earlier.example, earlier.times + 1, self._clock())
 
-    def current_problems(self, stale_after: float) -> dict[CollectProblem, str]:
+    def current_problems(
+        self, stale_after: float, *, is_refused: bool = False
+    ) -> dict[CollectProblem, str]:
         """Return the summaries of what went wrong within the last ``stale_after`` seconds.
 
         A message without a field is normal, as lamps share a topic filter with thermometers. It is
@@ -200,7 +202,7 @@ class ReadingSink:
         if unreadable := self._incidents.get(UNREADABLE):
             magnitude = 10 ** (len(str(unreadable.times)) - 1)
             summaries[UNREADABLE] += f" ({magnitude} or more unreadable values)"
-        if self._failure and now - self._failed_at >= CONNECTION_GRACE:
+        if self._failure and (is_refused or now - self._failed_at >= CONNECTION_GRACE):
             summaries[DISCONNECTED] = f"cannot collect {self._topic}: {self._failure}"
         elif self._unmatched and now - self._listening_since >= stale_after:
             names = ", ".join(sorted(self._unmatched))

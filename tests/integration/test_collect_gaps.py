@@ -104,27 +104,26 @@ async def test_qos_1_flood_is_limited_and_costs_other_sensors_nothing(folder, po
     assert len(device.values["loud"]) < 20_000
 
 
-async def test_readings_continue_until_the_broker_loads_a_rotated_password(folder):
-    def broker(password):
-        command = ["mosquitto_passwd", "-c", "-b", folder / "users", "me", password]
-        subprocess.run(command, check=True)
-        return mosquitto(folder, f"allow_anonymous true\npassword_file {folder}/users", port)
+def broker_with_login(folder, port, password):
+    subprocess.run(["mosquitto_passwd", "-c", "-b", folder / "users", "me", password], check=True)
+    return mosquitto(folder, f"allow_anonymous true\npassword_file {folder}/users", port)
 
+
+async def test_readings_continue_until_the_broker_loads_a_rotated_password(folder):
     port = free_port()
     collect_from(folder, port, username="me", password_secret="pw")
     CollectingDevice(folder).set_secret("web/pw", b"old", 1)
-    with broker("old"):
+    with broker_with_login(folder, port, "old"):
         async with subscribed(folder, port) as device:
             device.set_secret("web/pw", b"new", 2)
         async with subscribed(folder, port) as device:
             assert "collect-password" in device.problems()
-    with broker("new"):
+    with broker_with_login(folder, port, "new"):
         async with subscribed(folder, port) as device:
             assert "collect-password" not in device.problems()
-    with broker("old"):
+    with broker_with_login(folder, port, "old"):
         async with CollectingDevice(folder).running() as device:
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(catch_up(device, port), 2)
+            await eventually(lambda: "collect-failed" in device.problems())
 
     (stored,) = (folder / "broker-passwords").iterdir()
     deploy(device.agent, 2)
@@ -134,6 +133,31 @@ async def test_readings_continue_until_the_broker_loads_a_rotated_password(folde
         task = group.create_task(triggers.run())
         await eventually(lambda: changed.set() or not stored.exists())
         task.cancel()
+
+
+async def test_device_that_never_logged_in_has_the_previous_password(folder):
+    port = free_port()
+    collect_from(folder, port, username="me", password_secret="pw")
+    standby = CollectingDevice(folder)
+    changed = asyncio.Event()
+    triggers = FunctionTriggers(agent=standby.agent, runs=None, traffic=None, changed=changed)
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(triggers.run())
+        for version, value in enumerate((b"ancient", b"old", b"typo", b"new"), 8):
+            await eventually(lambda: not changed.is_set())
+            await asyncio.sleep(0)
+            standby.set_secret("web/pw", value, version)
+            changed.set()
+        await eventually(lambda: not changed.is_set())
+        task.cancel()
+    with broker_with_login(folder, port, "ancient"):
+        async with CollectingDevice(folder).running() as device:
+            await eventually(lambda: "collect-failed" in device.problems())
+    for password in ("old", "new"):
+        with broker_with_login(folder, port, password):
+            async with subscribed(folder, port) as device:
+                assert ("collect-password" in device.problems()) == (password == "old")
+    assert len(list((folder / "broker-passwords").iterdir())) == 1
 
 
 async def test_function_receives_from_both_containers_of_an_updated_broker(folder, port):
