@@ -167,6 +167,8 @@ class LabFleet:
         else:
             self.substrate.stop_process(name, program)
         self.start(name)
+        if program == HUB_PROGRAM:
+            self._wait(name, HUB_PORT)
 
     def daemon_command_and_env(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
         """Return the command line and environment of a machine's daemon."""
