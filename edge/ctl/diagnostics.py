@@ -164,7 +164,9 @@ def _next_deploys(local: LocalState) -> Iterator[Finding]:
 def _alerts(alerts: Iterable[AlertRow]) -> Iterator[Finding]:
     active = [alert for alert in alerts if not alert.is_resolving]
     for alert in active[:MAX_LISTED]:
-        text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
+        text = alert.text
+        if alert.kind not in {"metric-limit", "metric-missing"}:  # these state their own times
+            text += f", since {tables.format_time(alert.began_at)}"
         yield warning_finding("alerts", text, alert.advice)
     if len(active) > MAX_LISTED:
         yield warning_finding("alerts", f"and {len(active) - MAX_LISTED} more", "edgectl alerts")

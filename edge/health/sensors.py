@@ -117,9 +117,11 @@ def check_rules(rows: FleetRows) -> Iterator[Problem]:
         if spec is None or deployment.name not in rows.series:
             continue
         own = [e for e in rows.series[deployment.name] if workload_of(e.source) == spec.name]
-        if not own and abs(rows.now - deployment.issued_at) < FIRST_READING_TIME:
-            continue
+        is_new = abs(rows.now - deployment.issued_at) < FIRST_READING_TIME
+        awaited = {name for e in spec.collect for name in e.values} - {e.metric for e in own}
         for name, rule in spec.alerts.items():
+            if is_new and (not own or rule.metric in awaited):
+                continue
             if mismatch := _describe_mismatch(rule, own):
                 subject = deployment_subject(f"{deployment.name}/{spec.name} {name}")
                 summary = f"alert rule {name} of {deployment.name}/{spec.name} {mismatch}"
