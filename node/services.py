@@ -129,7 +129,10 @@ class ServiceRegistry:
             wakes_on=("startup", "status", "neighbours"),
         )
         self.readings = LazyService(
-            self._create_readings, has_stored_state=self._has_readings, wakes_on=("status", "timer")
+            self._create_readings,
+            is_needed=lambda: any(each.workload.alerts for each in agent.replicas()),
+            has_stored_state=self._has_readings,
+            wakes_on=("status", "timer"),
         )
         self.collector = LazyService(
             self._create_collector,

@@ -2,11 +2,12 @@
 
 - Without ``for``, any reading beyond the limit starts one. With it, all readings must be beyond
   the limit for that long, and a window's last value holds until the next point or until stale.
+  That time counts from crossing to crossing, or in whole windows if the device reported none.
 - Only a reading within the limit ends one. Silence does not.
 - Excursions at most `REPEAT_INTERVAL` apart are one, so a value at the limit causes no flood.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Literal
 
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 
 from edge.model import Workload
 from edge.model.metrics import AlertRule
+from edge.telemetry.crossings import Crossing, Crossings
 from edge.telemetry.series import SeriesKey, SeriesPoint, hold_time
 from edge.units import MINUTE
 
@@ -36,6 +38,10 @@ class MetricLimit(Struct, frozen=True):
     def name(self) -> str:
         """Return the limit's identity, which an edit of its numbers does not change."""
         return f"{self.rule} {self.side}"
+
+    @property
+    def condition(self) -> str:
+        return f"{'>' if self.side == 'above' else '<'}{float(self.value)}"
 
     def is_crossed_by(self, value: float) -> bool:
         return value > self.value if self.side == "above" else value < self.value
@@ -63,6 +69,8 @@ class Excursion(Struct, frozen=True):
     """When the value last crossed the limit again, or 0."""
     reopened_at: float = 0.0
     """When it did so after its alert had ended, or 0. The peak counts from then."""
+    crossed_at: float = 0.0
+    """The exact time from which ``for`` counts, or 0 if it is unknown."""
 
     @property
     def alert_began_at(self) -> float:
@@ -101,24 +109,40 @@ class ExcursionTracker(Struct):
             self.pending = None
         self.limit = limit
 
-    def add(self, point: SeriesPoint, *, may_hold: bool = True) -> None:
-        """Add the next point. ``may_hold`` is false if points before it may be missing."""
+    def add(
+        self,
+        point: SeriesPoint,
+        crossings: Crossings | None = None,
+        *,
+        may_hold: bool = True,
+        is_notified: bool = False,
+    ) -> None:
+        """Add the next point. ``may_hold`` is false if points before it may be missing.
+
+        ``is_notified`` keeps an excursion that begins in this window, however short it was.
+        """
         self.advance(point.at, may_hold=may_hold)
-        if self._known_until(may_hold=may_hold) < point.at:
+        if self.known_until(may_hold=may_hold) < point.at:
             self.pending = None
         self.newest = point
         last = self.excursions[-1] if self.excursions else None
         if last and last.is_interrupted and last.ended_at == point.at:
             self.excursions[-1] = replace(last, ended_at=0.0, is_interrupted=False)
         if not self.active:
-            self._update_pending(point)
+            limit = self.limit
+            own = (crossings or {}).get(limit.condition)
+            if own and limit.duration and own[-1][1] == limit.is_crossed_by(point.last):
+                self._follow_crossings(point, own, is_notified=is_notified)
+            else:
+                self._update_pending(point)
         if active := self.active:
             self.excursions[-1] = self._extend(active, point)
 
     def advance(self, until: float, *, may_hold: bool = True) -> None:
         """Let time pass without a point. All windows before ``until`` must have been added."""
-        known_until = min(until, self._known_until(may_hold=may_hold))
-        if self.pending and known_until - self.pending.began_at >= self.limit.duration:
+        known_until = min(until, self.known_until(may_hold=may_hold))
+        new = self.pending
+        if new and known_until - (new.crossed_at or new.began_at) >= self.limit.duration:
             self.confirm()
 
     def confirm(self) -> None:
@@ -139,12 +163,27 @@ class ExcursionTracker(Struct):
             new = replace(new, is_approximate=old.is_approximate or new.is_approximate)
         self.excursions.append(new)
 
-    def _known_until(self, *, may_hold: bool) -> float:
+    def known_until(self, *, may_hold: bool) -> float:
         if self.newest is None:
             return 0.0
         window = self.newest.seconds
         hold = hold_time(self.limit.stale_after, window)
         return self.newest.at + window + (hold if may_hold else 0.0)
+
+    def _follow_crossings(
+        self, point: SeriesPoint, crossings: Sequence[Crossing], *, is_notified: bool
+    ) -> None:
+        peak = self.limit.worst(point.low, point.high)
+        for at, is_beyond in crossings:
+            self.advance(at)
+            if is_notified:
+                self.confirm()
+            if self.active or not is_beyond:
+                self.pending = None
+            elif not self.pending:
+                self.pending = Excursion(self.limit, point.at, point.at, peak, crossed_at=at)
+        if self.pending:
+            self.pending = self._extend(self.pending, point)
 
     def _update_pending(self, point: SeriesPoint) -> None:
         limit = self.limit

@@ -63,6 +63,8 @@ class BatchSeries(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     They do not show that the sensor is alive.
     """
+    crossings: dict[Annotated[str, Meta(max_length=32)], list[tuple[float, bool]]] = {}
+    """A limit such as ``>0.5`` → the offset of each crossing, and whether it went beyond."""
 
     @property
     def key(self) -> SeriesKey:

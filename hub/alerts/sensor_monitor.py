@@ -72,7 +72,7 @@ class SensorMonitor:
         workloads = {source: last for source, each in rules.items() if (last := each[-1][1])}
         review = ExcursionReview(
             rules=rules,
-            running=replicas.keys(),
+            running={source: row.node for source, row in replicas.items()},
             uploads=dict(service.uploads),
             receiving_since=max(writer.state.subscribed_since, self._failed_at),
             now=rows.now,

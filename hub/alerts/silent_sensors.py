@@ -10,14 +10,8 @@ from edge.health.rows import SilentSensor
 from edge.model import Workload
 from edge.telemetry.excursions import matches_sensor, matching_rules
 from edge.telemetry.series import SeriesKey
-from edge.units import MINUTE
-from hub.series.excursion_watch import DeviceUpload
+from hub.series.excursion_watch import DELIVERY_TIME, DeviceUpload
 from hub.series.records import StoredSeries
-
-DELIVERY_TIME = 2 * MINUTE
-"""Seconds to close, send and commit a window."""
-CATCH_UP_TIME = 15 * MINUTE
-"""Seconds for a device to notice that the hub is back, or to continue its backlog."""
 
 
 class SilenceInput(Struct, frozen=True, kw_only=True):
@@ -34,11 +28,7 @@ class SilenceInput(Struct, frozen=True, kw_only=True):
     def is_overdue(self, node: str, due_at: float, send_every: float) -> bool:
         """Return whether a reading from before ``due_at`` would have reached the hub by now."""
         upload = self.uploads.get(node, DeviceUpload())
-        if upload.has_backlog:
-            due_at = max(due_at, upload.received_at + CATCH_UP_TIME)
-        if upload.received_at < self.receiving_since:
-            due_at = max(due_at, self.receiving_since + CATCH_UP_TIME)
-        return self.now >= due_at + send_every + DELIVERY_TIME
+        return self.now >= upload.delivered_by(due_at, send_every, self.receiving_since)
 
 
 class SilenceDetector:

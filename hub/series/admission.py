@@ -9,7 +9,7 @@ from collections import Counter
 from msgspec import Struct, field
 
 from edge import names
-from edge.telemetry import sources
+from edge.telemetry import crossings, sources
 from edge.telemetry.keys import CUSTOM_METRIC_PATTERN
 from edge.telemetry.series import (
     READING_AGE_MAX,
@@ -81,6 +81,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
             return BatchVerdict(hold="hub-behind")
         verdict = BatchVerdict()
         node_sites = self.sites.record(self.state, node, self.now)
+        origin = max(0, min(batch.at, self.now + READING_AGE_MAX))  # it must fit into a float
         for series in batch.series:
             if not (0 < batch.for_s <= READING_AGE_MAX and _has_valid_names(series)):
                 verdict.dropped["malformed"] += len(series.points)
@@ -95,6 +96,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
                     send_every=batch.interval,
                     points=points,
                     retained=frozenset(batch.at + offset for offset in series.retained),
+                    crossings=crossings.shift(series.crossings, origin),
                 )
                 verdict.accepted.append(received)
         if verdict.dropped.keys() - {"malformed"} and self._may_be_behind(device):

@@ -14,6 +14,8 @@ from msgspec.structs import replace
 
 from edge import files
 from edge.errors import StoreError
+from edge.telemetry import crossings
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import READING_LEAD_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
 from edge.units import MIB
 from hub.series import tables
@@ -204,14 +206,19 @@ def _store_points(
 ) -> SeriesChange:
     changed: dict[int, SeriesPoint] = {}
     inserted = set()
+    crossed: dict[int, Crossings] = {}
     for new in received:
         for point in new.points:
+            own = crossings.select(new.crossings, point.at, point.at + point.seconds)
             if tables.insert_point(connection, series.id, point):
                 inserted.add(point.at)
                 inserted_by_node[new.node] += 1
                 changed[point.at] = point
-            elif merged := tables.merge_point(connection, series.id, point):
-                changed[point.at] = merged
+                if own:
+                    crossed[point.at] = crossings.merge({}, own)
+                    tables.write_crossings(connection, series.id, point.at, crossed[point.at])
+            elif merged := _merge_point(connection, series.id, point, own):
+                changed[point.at], crossed[point.at] = merged
         live = (each.at + each.seconds for each in new.points if each.at not in new.retained)
         last_seen_at = max((series.last_seen_at, *live))
         newest = changed.get(max(new.points).at)
@@ -224,4 +231,20 @@ def _store_points(
             is_live = last_seen_at > series.newest.at
             series = replace(series, live_until=0 if is_live else last_seen_at)
             tables.update_live_until(connection, series)
-    return SeriesChange(series, sorted(changed.values()), updated=frozenset(changed) - inserted)
+    updated = frozenset(changed) - inserted
+    return SeriesChange(series, sorted(changed.values()), updated=updated, crossings=crossed)
+
+
+def _merge_point(
+    connection: sqlite3.Connection, series: int, point: SeriesPoint, received: Crossings
+) -> tuple[SeriesPoint, Crossings] | None:
+    """Add to a stored window; return the result, or None if it is unchanged."""
+    (stored,) = tables.read_points(connection, series, point.at, point.at + 1)
+    before = tables.read_crossings(connection, series, point.at, point.at + 1).get(point.at, {})
+    after = crossings.update(before, received)
+    if received and crossings.newest_time(received) < crossings.newest_time(before):
+        point = point._replace(last=stored.last)  # a device has sent it again after a power cut
+    merged = tables.merge_point(connection, series, point)
+    if after != before:
+        tables.write_crossings(connection, series, point.at, after)
+    return (merged or stored, after) if merged or after != before else None

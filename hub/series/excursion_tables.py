@@ -1,7 +1,7 @@
 """Stores excursions in ``metrics.db``, in the same transaction as the points that cause them."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from sqlite3 import Connection
 
 import msgspec
@@ -15,7 +15,7 @@ from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTrack
 from edge.telemetry.series import READING_AGE_MAX, SeriesBatch, SeriesKey
 from hub.series import tables
 from hub.series.alert_rules import LimitPeriods, RulePeriods, limit_periods
-from hub.series.excursion_watch import DeviceUpload, SeriesWatch, StoredExcursion
+from hub.series.excursion_watch import DELIVERY_TIME, DeviceUpload, SeriesWatch, StoredExcursion
 from hub.series.records import SeriesChange, StoredSeries
 
 REPLAY_POINTS_MAX = 100_000
@@ -89,8 +89,8 @@ class ExcursionReview(Struct, kw_only=True):
     """The periodic work that needs no new points: holds, replays, and rules that have ended."""
 
     rules: Mapping[str, RulePeriods]
-    running: Collection[str]
-    """The sources that have a replica."""
+    running: Mapping[str, str]
+    """The sources that have a replica → its device, or ""."""
     uploads: Mapping[str, DeviceUpload]
     receiving_since: float
     now: float
@@ -137,13 +137,32 @@ class ExcursionReview(Struct, kw_only=True):
             if name not in limits or not (limits[name][-1][1] or watch.changed):
                 del watch.trackers[name]
                 _close_removed_limit(connection, series.id, tracker)
-        upload = self.uploads.get(series.node, DeviceUpload())
+        owner = self.running.get(series.key.source) or series.node
+        has_moved = owner != series.node and bool(watch.trackers)
+        watch.moved_at = (watch.moved_at or self.now) if has_moved else 0.0
         if series.key.source in self.running:
-            watch.advance(series, upload, limits)
+            watch.advance(series, self._silent_until(series, watch, owner), limits)
         else:
-            watch.interrupt(series, upload)
+            watch.interrupt(series, self.uploads.get(series.node, DeviceUpload()))
         for tracker in watch.trackers.values():
             self._record_resolution(connection, series, tracker)
+
+    def _silent_until(self, series: StoredSeries, watch: SeriesWatch, owner: str) -> float:
+        """Return until when no reading has followed the newest, according to the replica's device.
+
+        That device may never return, so the wait for it ends when the value has become stale.
+        """
+        upload = self.uploads.get(owner, DeviceUpload())
+        former = self.uploads.get(series.node, DeviceUpload())
+        if former.has_backlog and self.now < former.delivered_by(0, 0, self.receiving_since):
+            return 0.0
+        send_every = max(series.send_every, upload.send_every)
+        # A device of release 0.4.0 sends no empty batches before its first reading.
+        until = max(upload.complete_until, former.complete_until - send_every - DELIVERY_TIME)
+        stale_at = max((e.known_until(may_hold=True) for e in watch.trackers.values()), default=0)
+        due_at = max(stale_at, upload.received_at)
+        is_overdue = self.now >= upload.delivered_by(due_at, send_every, self.receiving_since)
+        return max(until, stale_at) if is_overdue else until
 
     def _record_resolution(
         self, connection: Connection, series: StoredSeries, tracker: ExcursionTracker
@@ -176,7 +195,8 @@ class ExcursionReview(Struct, kw_only=True):
         since = watch.replay_start(periods, series.newest.seconds, stored)
         points = tables.read_points(connection, series.id, since, series.newest.at + 1)
         self._replayed += len(points)
-        _save_excursions(connection, series.id, watch.replay(periods, points, stored))
+        crossings = tables.read_crossings(connection, series.id, since, series.newest.at + 1)
+        _save_excursions(connection, series.id, watch.replay(periods, points, crossings, stored))
 
 
 def oldest_unreported_time(connection: Connection) -> float:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, ExcursionTracker, MetricLimit
 from edge.telemetry.series import SeriesPoint, hold_time
 from edge.units import HOUR, MINUTE
@@ -21,6 +22,10 @@ FORMER_OWNER_TIMEOUT = 5 * MINUTE
 """Seconds to wait for the device that recorded a series before a failover; it may be dead."""
 BACKLOG_PAUSE_MAX = 2 * MINUTE
 """A longer pause in a backlog may be another outage."""
+DELIVERY_TIME = 2 * MINUTE
+"""Seconds to close, send and commit a window."""
+CATCH_UP_TIME = 15 * MINUTE
+"""Seconds for a device to notice that the hub is back, or to continue its backlog."""
 
 
 class DeviceUpload(Struct, frozen=True):
@@ -31,6 +36,14 @@ class DeviceUpload(Struct, frozen=True):
     complete_until: float = 0.0
     """The batch's ``until``: the hub has all windows that end by then."""
     send_every: int = 0
+
+    def delivered_by(self, due_at: float, send_every: float, receiving_since: float) -> float:
+        """Return when a reading from before ``due_at`` should have reached the hub."""
+        if self.has_backlog:
+            due_at = max(due_at, self.received_at + CATCH_UP_TIME)
+        if self.received_at < receiving_since:
+            due_at = max(due_at, receiving_since + CATCH_UP_TIME)
+        return due_at + send_every + DELIVERY_TIME
 
 
 class HistoryGap(Struct):
@@ -60,6 +73,8 @@ class SeriesWatch(Struct, omit_defaults=True):
     """By device name."""
     changed: tuple[float, float] | None = None
     """The range to replay."""
+    moved_at: float = 0.0
+    """Since when its replica has been on another device than that of its newest point, or 0."""
 
     @property
     def is_waiting(self) -> bool:
@@ -76,7 +91,9 @@ class SeriesWatch(Struct, omit_defaults=True):
         """Note that the former owner, and the devices in ``backlogs``, may have more points."""
         previous = change.previous
         since = min(change.points[0].at, previous.newest.at) if previous else 0.0
-        if previous and previous.node != change.series.node:
+        # A sensor that was silent at the new device too reports only changes, so its value holds.
+        was_silent = 0 < self.moved_at <= change.points[0].at
+        if previous and previous.node != change.series.node and not was_silent:
             gap = HistoryGap(since, change.series.newest.at, now, FORMER_OWNER_TIMEOUT)
             self.gaps.setdefault(previous.node, gap)
         for node in backlogs:
@@ -117,18 +134,18 @@ class SeriesWatch(Struct, omit_defaults=True):
             points = [e for e in points if now - e.at <= 2 * e.seconds + change.series.send_every]
         for name, periods in limits.items():
             if tracker := self.trackers.get(name):
-                self._feed(tracker, periods, points)
+                self._feed(tracker, periods, points, change.crossings)
 
     def advance(
-        self, series: StoredSeries, upload: DeviceUpload, limits: Mapping[str, LimitPeriods]
+        self, series: StoredSeries, until: float, limits: Mapping[str, LimitPeriods]
     ) -> None:
-        """Hold the last value for as long as its device vouches that no other has followed."""
-        until = upload.complete_until
+        """Hold the last value, given that no other has followed before ``until``."""
         for name, tracker in self.trackers.items():
             if tracker.newest == series.newest:
                 if until > series.newest.at + series.newest.seconds:
                     self._select_limit(tracker, limits[name], until, until)
-                tracker.advance(until, may_hold=self._may_hold(tracker, until))
+                is_final = until >= tracker.known_until(may_hold=True) and not self.is_waiting
+                tracker.advance(until, may_hold=is_final or self._may_hold(tracker, until))
 
     def interrupt(self, series: StoredSeries, upload: DeviceUpload) -> None:
         """End the excursions of a series that no replica records. Its backlog may still arrive."""
@@ -143,6 +160,7 @@ class SeriesWatch(Struct, omit_defaults=True):
         self,
         periods: LimitPeriods,
         points: Iterable[SeriesPoint],
+        crossings: Mapping[int, Crossings],
         stored: Sequence[StoredExcursion],
     ) -> list[StoredExcursion]:
         """Return what replaces ``stored``, given all points from `replay_start` on.
@@ -153,7 +171,7 @@ class SeriesWatch(Struct, omit_defaults=True):
         resolved_at = self.trackers.get(limit.name, ExcursionTracker(limit)).resolved_at
         tracker = self.trackers[limit.name] = ExcursionTracker(limit, resolved_at=resolved_at)
         notified = {each.excursion.began_at for each in stored if each.notified_until}
-        self._feed(tracker, periods, points, notified)
+        self._feed(tracker, periods, points, crossings, notified)
         changed_since, until = self.changed or (0.0, 0.0)
         since = changed_since
         until += _reach(limit, tracker.newest.seconds if tracker.newest else 0)
@@ -191,11 +209,14 @@ class SeriesWatch(Struct, omit_defaults=True):
         tracker: ExcursionTracker,
         periods: LimitPeriods,
         points: Iterable[SeriesPoint],
+        crossings: Mapping[int, Crossings],
         notified: Collection[float] = (),
     ) -> None:
         for point in points:
             if self._select_limit(tracker, periods, point.at, point.at + point.seconds):
-                tracker.add(point, may_hold=self._may_hold(tracker, point.at))
+                may_hold = self._may_hold(tracker, point.at)
+                own = crossings.get(point.at)
+                tracker.add(point, own, may_hold=may_hold, is_notified=point.at in notified)
             if tracker.pending and tracker.pending.began_at in notified:  # `for` may be longer now
                 tracker.confirm()
 

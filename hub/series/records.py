@@ -9,6 +9,7 @@ from msgspec import Struct
 from edge.api.series import SeriesRow
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry import sources
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import READING_LEAD_MAX, SeriesKey, SeriesPoint, hold_time
 from hub.store.state import FleetView
 
@@ -23,6 +24,7 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     points: Sequence[SeriesPoint]
     retained: frozenset[int] = frozenset()
     """The times of the points that come only from retained MQTT messages."""
+    crossings: Crossings = {}
 
 
 class StoredSeries(Struct, frozen=True, gc=False):
@@ -53,6 +55,8 @@ class SeriesChange(Struct, frozen=True, gc=False):
     """The series before this commit; None if it is new."""
     updated: frozenset[int] = frozenset()
     """The times of the points that an earlier commit had stored with other values."""
+    crossings: Mapping[int, Crossings] = {}
+    """By the time of their point."""
 
 
 class CommitResult(Struct, frozen=True):

@@ -7,6 +7,10 @@ instead of one for each series, and expiry deletes one range.
 from collections.abc import Iterable, Mapping
 from sqlite3 import Connection
 
+import msgspec
+
+from edge import decoding
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import SeriesKey, SeriesPoint
 from hub.series.records import StoredSeries
 
@@ -26,6 +30,11 @@ CREATE TABLE IF NOT EXISTS points (
 CREATE TABLE IF NOT EXISTS retained (
     id INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, at INTEGER, live_until INTEGER
 );
+CREATE TABLE IF NOT EXISTS crossings (
+    series INTEGER REFERENCES series ON DELETE CASCADE, at INTEGER, crossings BLOB,
+    PRIMARY KEY (series, at)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS crossings_by_time ON crossings (at);
 CREATE TABLE IF NOT EXISTS intake (key TEXT PRIMARY KEY, value BLOB);
 CREATE TABLE IF NOT EXISTS forgotten (series INTEGER PRIMARY KEY);
 PRAGMA user_version = {FORMAT_VERSION};
@@ -107,6 +116,20 @@ def merge_point(connection: Connection, series: int, point: SeriesPoint) -> Seri
     return _to_point(rows[0]) if rows else None
 
 
+def read_crossings(
+    connection: Connection, series: int, since: float, until: float
+) -> dict[int, Crossings]:
+    """Return the crossings of the points that start in [since, until), by that time."""
+    query = "SELECT at, crossings FROM crossings WHERE series = ? AND at >= ? AND at < ?"
+    rows = connection.execute(query, (series, since, until))
+    return {at: decoding.try_decode(encoded, Crossings) or {} for at, encoded in rows}
+
+
+def write_crossings(connection: Connection, series: int, at: int, crossings: Crossings) -> None:
+    row = (series, at, msgspec.json.encode(crossings))
+    connection.execute("REPLACE INTO crossings VALUES (?, ?, ?)", row)
+
+
 def read_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
     series = {}
     # An older release leaves `retained` alone, so a row is valid only for the point at its time.
@@ -162,6 +185,7 @@ def oldest_bucket_end(connection: Connection) -> int | None:
 
 
 def delete_points(connection: Connection, before: int) -> int:
+    connection.execute("DELETE FROM crossings WHERE at < ?", [before])
     statement = "DELETE FROM points WHERE bucket < ?"
     return connection.execute(statement, [before // BUCKET_SECONDS]).rowcount
 

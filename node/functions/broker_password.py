@@ -73,7 +73,8 @@ class AcceptedPassword:
 def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
     """Map the file of each login that this device may need to its secret's name and version."""
     versions = agent.device.secret_versions()
-    workloads = [(e.deployment, e.workload) for e in (*agent.replicas(), *agent.standby_replicas())]
+    replicas = (*agent.replicas(), *agent.standby_replicas())
+    workloads = [(str(each.deployment), each.workload) for each in replicas]
     workloads += [(e.name, w) for e in agent.ledger.deployments.values() for w in e.workloads]
     return {
         _path(deployment, entry): (secret, versions[secret])

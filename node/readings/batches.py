@@ -5,11 +5,13 @@ from itertools import groupby
 
 import msgspec
 
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import BATCH_MAX_BYTES, BatchSeries, SeriesBatch, SeriesKey
 from node.readings.windows import SeriesWindow
 
 BATCH_HEADER_MAX_BYTES = 160
 RETAINED_MARK_MAX_BYTES = 25
+CROSSINGS_KEY_BYTES = 13
 _Points = dict[SeriesKey, list[SeriesWindow]]
 
 
@@ -37,7 +39,16 @@ def _batch_series(key: SeriesKey, windows: Sequence[SeriesWindow], at: int) -> B
         name=key.name,
         points=tuple(_to_point(each, at) for each in windows),
         retained=tuple(each.start - at for each in windows if each.is_retained),
+        crossings=_to_crossings(windows, at),
     )
+
+
+def _to_crossings(windows: Iterable[SeriesWindow], at: int) -> Crossings:
+    offsets: Crossings = {}
+    for window in windows:
+        for condition, crossings in (window.crossings or {}).items():
+            offsets.setdefault(condition, []).extend((int(e[0] - at), e[1]) for e in crossings)
+    return offsets
 
 
 def _to_point(window: SeriesWindow, at: int) -> tuple[int, float, float, float]:
@@ -54,6 +65,8 @@ def _split_by_size(windows: Iterable[SeriesWindow], at: int) -> Iterator[_Points
             point_size = len(msgspec.json.encode(_to_point(window, at))) + 1
             if window.is_retained:
                 point_size += RETAINED_MARK_MAX_BYTES
+            if offsets := _to_crossings([window], at):
+                point_size += CROSSINGS_KEY_BYTES + len(msgspec.json.encode(offsets))
             size += point_size
             if size > BATCH_MAX_BYTES:
                 yield points

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import Workload
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.excursions import (
     Excursion,
     ExcursionTracker,
@@ -28,8 +29,9 @@ from node.readings.windows import SeriesWindow, WindowId
 
 WATCHED_SERIES_MAX = 2 * SERIES_PER_DEVICE_MAX
 """Silence ends no excursion, so sensors with ever new names would otherwise fill the memory."""
-SENT_CROSSINGS_MAX = 3
-"""In one window of a series."""
+URGENT_CROSSINGS_MAX = 6
+FLAPPING_PAUSE = 5 * MINUTE
+"""A series with more crossings and no such pause must not use up the others' writes and traffic."""
 
 
 class _WatchedSeries(Struct):
@@ -39,12 +41,34 @@ class _WatchedSeries(Struct):
     open_windows: dict[WindowId, SeriesWindow] = {}
     latest: dict[str, Excursion] = {}
     """The newest excursion of each limit, counting the open windows too."""
-    is_send_due: bool = False
-    """Whether an open window has changed an alert, so that the hub needs it once it closes."""
-    crossed: frozenset[str] = frozenset()
-    """The limits that the newest reading is beyond."""
+    changed_at: float = 0.0
+    """When an alert changed, or 0. The hub needs the window of that time once it closes."""
+    read_at: float = 0.0
+    is_beyond: dict[str, bool] = {}
+    """For the newest reading, by the condition of each limit."""
+    crossed_at: float = 0.0
     crossings: int = 0
-    """How often that has changed since a window last closed."""
+    """The number since the last `FLAPPING_PAUSE`."""
+    has_urgent_crossing: bool = False
+
+    def find_crossings(self, value: float, at: float, stale_after: float) -> Crossings:
+        """A first reading counts too, because the hub may know an earlier state."""
+        if at < self.read_at:
+            return {}
+        before = self.is_beyond
+        limits = (each.limit for each in self.trackers.values())
+        self.is_beyond = {each.condition: each.is_crossed_by(value) for each in limits}
+        if any(state != before.get(name, False) for name, state in self.is_beyond.items()):
+            self.crossings = 1 if at - self.crossed_at >= FLAPPING_PAUSE else self.crossings + 1
+            self.crossed_at = at
+            self.has_urgent_crossing |= self.crossings <= URGENT_CROSSINGS_MAX
+        is_stale = at - self.read_at > stale_after
+        self.read_at = at
+        return {
+            condition: [(at, is_beyond)]
+            for condition, is_beyond in self.is_beyond.items()
+            if is_beyond != before.get(condition) or (is_beyond and is_stale)
+        }
 
     def apply_rules(self, workload: Workload | None, key: SeriesKey) -> None:
         before = self.trackers
@@ -52,6 +76,8 @@ class _WatchedSeries(Struct):
         for limit in matching_limits(workload, key) if workload else ():
             self.trackers[limit.name] = before.get(limit.name) or ExcursionTracker(limit)
             self.trackers[limit.name].set_limit(limit)
+        if not self.trackers:  # another device may record the next readings
+            self.is_beyond = {}
 
     def close_windows(self, until: float) -> None:
         for window in sorted(self.open_windows.values(), key=lambda each: each.at):
@@ -60,17 +86,17 @@ class _WatchedSeries(Struct):
                 for tracker in self.trackers.values():
                     _add_window(tracker, window)
         self.closed_until = max(self.closed_until, until)
-        self.crossings = 0
         for tracker in self.trackers.values():
             tracker.advance(until)
             del tracker.excursions[:-1]
 
-    def find_latest(self) -> dict[str, Excursion]:
+    def find_latest(self, now: float) -> dict[str, Excursion]:
         latest = {}
         for name, tracker in self.trackers.items():
             preview = replace(tracker, excursions=list(tracker.excursions))
             for window in sorted(self.open_windows.values(), key=lambda each: each.at):
                 _add_window(preview, window)
+            preview.advance(now)
             if preview.excursions:
                 latest[name] = preview.excursions[-1]
         return latest
@@ -87,7 +113,8 @@ class LocalAlerts:
         self._workloads: Mapping[str, Workload] = {}
         self._series: dict[SeriesKey, _WatchedSeries] = {}
         self._booted_at = 0.0
-        pipeline.recorder.listeners.append(self._add_readings)
+        pipeline.recorder.mark_crossings = self._add_reading
+        pipeline.recorder.listeners.append(self._report_readings)
 
     def update(self, workloads: Mapping[str, Workload]) -> None:
         """Close windows, and apply the rules of the workloads, which are keyed by source."""
@@ -96,14 +123,16 @@ class LocalAlerts:
         self._workloads = workloads
         if has_new_rules:  # a full device looks up all its series for each refused reading
             self._pipeline.recorder.find_rule = lru_cache(WATCHED_SERIES_MAX)(self._find_rule)
+            rules = (rule for each in workloads.values() for rule in each.alerts.values())
+            self._pipeline.budget.has_timed_rules = any(rule.duration for rule in rules)
         until = self._pipeline.sender.closed_until()
         for key, series in self._series.items():
             if until > series.closed_until:
                 series.close_windows(until)
-                if series.is_send_due:
-                    series.is_send_due = False
+                if 0 < series.changed_at <= until:
+                    series.changed_at = 0.0
                     self._pipeline.sender.send_now(key)
-            elif not has_new_rules:
+            elif not (has_new_rules or any(series.is_beyond.values())):
                 continue
             series.apply_rules(workloads.get(key.source), key)
             self._report_changes(key, series)
@@ -130,28 +159,29 @@ class LocalAlerts:
         workload = self._workloads.get(key.source)
         return next((name for name, _ in matching_rules(workload, key)), "") if workload else ""
 
-    def _add_readings(self, readings: Sequence[Reading]) -> None:
+    def _add_reading(self, reading: SeriesWindow) -> SeriesWindow:
+        """Return the window of a single reading with its crossings."""
+        workload = self._workloads.get(reading.key.source)
+        if workload is None:
+            return reading
         self._reset_after_clock_step()
-        now = self._pipeline.recorder.clock.now()
-        seconds = self._pipeline.budget.schedule.window
-        for key, value, at in readings:
-            if key.source not in self._workloads:
-                continue
-            series = self._find_series(key)
-            window = SeriesWindow(key, min(at or now, now), seconds, value, value, value)
-            if series.trackers and window.end > series.closed_until:
-                windows.merge_into(series.open_windows, [window])
-                self._track_crossings(key, series, value)
-                self._report_changes(key, series)
+        series = self._find_series(reading.key)
+        if crossings := series.find_crossings(reading.last, reading.at, workload.stale_after):
+            reading = replace(reading, crossings=crossings)
+        at = min(reading.at, self._pipeline.recorder.clock.now())
+        window = replace(reading, at=at, seconds=self._pipeline.budget.schedule.window, boot="")
+        if series.trackers and window.end > series.closed_until:
+            windows.merge_into(series.open_windows, [window])
+        return reading
 
-    def _track_crossings(self, key: SeriesKey, series: _WatchedSeries, value: float) -> None:
+    def _report_readings(self, readings: Sequence[Reading]) -> None:
         """A door reports only once that it is open, and the device may fail before ``for`` ends."""
-        limits = (each.limit for each in series.trackers.values())
-        crossed = frozenset(each.name for each in limits if each.is_crossed_by(value))
-        if crossed != series.crossed:
-            series.crossed = crossed
-            series.crossings += 1
-            self._pipeline.record_crossing(key, may_send=series.crossings <= SENT_CROSSINGS_MAX)
+        for key in sorted({each.key for each in readings} & self._series.keys()):
+            series = self._series[key]
+            if series.has_urgent_crossing and series.open_windows:
+                self._pipeline.record_crossing(key)
+            series.has_urgent_crossing = False
+            self._report_changes(key, series)
 
     def _find_series(self, key: SeriesKey) -> _WatchedSeries:
         """Return a series, and make it the last to be evicted."""
@@ -167,17 +197,20 @@ class LocalAlerts:
     def _report_changes(self, key: SeriesKey, series: _WatchedSeries) -> None:
         """Emit and send each new excursion. Its changes are sent at most twice in a window."""
         before = series.latest
-        series.latest = series.find_latest()
+        now = self._pipeline.recorder.clock.now()
+        series.latest = series.find_latest(now)
         for name, new in series.latest.items():
             old = before.get(name)
             if old is None or old.began_at != new.began_at:
                 limit = new.limit
                 text = f"{format_series(key)} is {limit.side} {limit.value:g} (rule {limit.rule})"
                 self.emit_event("metric-limit", key.source, text)
-            elif series.is_send_due or bool(old.ended_at) == bool(new.ended_at):
+                if series.crossings > URGENT_CROSSINGS_MAX:
+                    self._pipeline.store.protect(key)
+            elif series.changed_at or bool(old.ended_at) == bool(new.ended_at):
                 continue
             self._pipeline.sender.send_now(key)
-            series.is_send_due = True
+            series.changed_at = now
 
     def _reset_after_clock_step(self) -> None:
         """A step would otherwise count towards ``for``, or make new readings look backdated."""
@@ -189,6 +222,7 @@ class LocalAlerts:
 
 
 def _add_window(tracker: ExcursionTracker, window: SeriesWindow) -> None:
-    tracker.add(SeriesPoint(window.start, window.seconds, window.low, window.last, window.high))
+    point = SeriesPoint(window.start, window.seconds, window.low, window.last, window.high)
+    tracker.add(point, window.crossings)
     if tracker.excursions:  # a local alert ends as soon as its excursion does
         tracker.resolved_at = tracker.excursions[-1].ended_at

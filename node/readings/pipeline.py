@@ -16,6 +16,8 @@ from node.readings.store import ReadingStore
 UNANSWERED_NOTICE_DELAY = 2 * MINUTE
 PROBLEM_REPORTED_FOR = HOUR
 """How long a past loss or refusal stays in the status report."""
+CROSSING_DEBT_DAYS_MAX = 0.1
+"""Leaves most of the budget for early messages to the alerts that have begun."""
 FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool", "metrics-rule-refused"})
 """The problems that raise an alert, unless the hub is too old to store the readings anyway."""
 
@@ -55,10 +57,11 @@ class ReadingPipeline:
     def _is_online(self) -> bool:
         return self._uplink.is_connected and self.sender.is_hub_answering
 
-    def record_crossing(self, key: SeriesKey, *, may_send: bool) -> None:
+    def record_crossing(self, key: SeriesKey) -> None:
         """Secure a reading that has crossed a limit. Only a fast link sends it early."""
         self.store.protect(key)
-        if may_send and self._is_online and self.budget.schedule.every <= MINUTE:
+        is_affordable = self.budget.days_in_debt < CROSSING_DEBT_DAYS_MAX
+        if is_affordable and self._is_online and self.budget.normal.every <= MINUTE:
             self.sender.send_now(key)
 
     def maintain(self) -> None:

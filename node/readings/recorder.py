@@ -47,6 +47,8 @@ class Recorder:
         """The uptime when a reading was last refused because of the limit on series."""
         self.find_rule: Callable[[SeriesKey], str] = lambda _: ""
         """Returns the name of an alert rule for a series, or ""."""
+        self.mark_crossings: Callable[[SeriesWindow], SeriesWindow] = lambda window: window
+        """Is called with the window of each accepted reading, before that is stored."""
         self.refused_with_rule: dict[SeriesKey, float] = {}
         """The refused series that have a rule, with the uptime of their last refusal."""
         self._store = store
@@ -79,11 +81,14 @@ class Recorder:
         if not self._admit_series(readings):
             self.series_refused_at = self.clock.sources.uptime()
             return TOO_MANY_SERIES
-        added = [self._to_window(*each) for each in timed]
+        added = [self.mark_crossings(self._to_window(*each)) for each in timed]
         if is_retained:
             added = [replace(each, is_retained=True) for each in added]
         self._charge_new_windows(added)
         self._store.add(added)
+        for window in added:
+            crossings = self._store.buffer[window.id].crossings or {}
+            self._series[window.key].crossings = sum(map(len, crossings.values()))
         for listener in self.listeners:
             listener([Reading(each.key, each.last, each.at) for each in added])
         return ""
@@ -162,6 +167,7 @@ class Recorder:
         if usage := self._series.get(key):
             usage.used_at = uptime
             usage.is_recurring |= uptime >= usage.created_at + 1
+            size += usage.crossings * schedule.CROSSING_BYTES
             usage.point_bytes += (size - usage.point_bytes) * POINT_SIZE_SMOOTHING
         else:
             header = schedule.header_size(key)

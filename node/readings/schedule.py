@@ -26,6 +26,7 @@ EXCHANGE_BYTES = 2 * MESSAGE_OVERHEAD_BYTES + 220
 SERIES_SYNTAX_BYTES = 44
 POINT_SYNTAX_BYTES = 11
 MEAN_DIGITS = 19
+CROSSING_BYTES = 14
 
 
 class MetricsProfile(Protocol):
@@ -54,6 +55,8 @@ class SeriesUsage(Struct, kw_only=True):
     created_at: float
     used_at: float
     """Seconds since boot."""
+    crossings: int = 0
+    """How many crossings of limits its newest window has."""
     window: range = range(0)
     """The seconds of the newest window."""
     is_recurring: bool = False
@@ -73,6 +76,8 @@ class SeriesBudget:
         self.schedule = self.normal
         self.has_flat_posts = False
         self.has_series = False
+        self.has_timed_rules = False
+        """Whether a rule has ``for``. The hub then needs empty batches even before a reading."""
         self._total = profile.telemetry_budget
         self._shared = shared
         self._debt = 0.0
@@ -96,7 +101,7 @@ class SeriesBudget:
         repaid = self._daily * (uptime - self._updated_at) / DAY
         self._debt = max(0.0, self._debt - repaid)
         self._updated_at = uptime
-        self.has_series = bool(series)
+        self.has_series = bool(series) or self.has_timed_rules
         active = [each for each in series if uptime - each.used_at < self._active_for(each)]
         headers = sum(each.header_bytes for each in active)
         points = sum(each.point_bytes for each in active)

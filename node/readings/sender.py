@@ -67,6 +67,7 @@ class SeriesSender:
         self._close_delay = rng.uniform(*CLOSE_DELAY_RANGE)
         self._pending: list[PendingUpload] = []
         self._sent_period: float | None = None
+        self._uploaded_at = self._uptime()
         self._announced_interval = 0
         self._is_draining = False
         self._urgent_series: set[SeriesKey] = set()
@@ -129,6 +130,7 @@ class SeriesSender:
         payloads = self._upload(can_read=can_read, is_scheduled=is_due)
         if payloads:
             self._sent_period = period
+            self._uploaded_at = self._uptime()
         elif self._budget.schedule.every > self._announced_interval:
             return self._probe()  # the hub adds the interval to `missing_for`
         return payloads
@@ -220,7 +222,9 @@ class SeriesSender:
         self._is_draining = store.spool.has_records_after(position or store.spool.cursor)
         self._is_draining |= len(unsent) > len(live)
         # An empty batch shows the hub that the sensors are silent, and not the uplink.
-        is_expected = is_scheduled and self._budget.has_series and self._sent_period is not None
+        is_overdue = self._uptime() >= self._uploaded_at + self._budget.schedule.every
+        is_expected = is_scheduled and self._budget.has_series
+        is_expected &= is_overdue or self._sent_period is not None
         if not (merged or position or is_expected):
             return []
         if is_scheduled:

@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.telemetry import keys
+from edge.telemetry import crossings, keys
+from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import SeriesKey
 
 WindowId = tuple[SeriesKey, int, int, str]
@@ -26,6 +27,7 @@ class SeriesWindow(Struct, frozen=True, array_like=True, gc=False):
     """The name of the boot, if the time is an estimate."""
     is_retained: bool = False
     """Whether all its readings come from retained MQTT messages."""
+    crossings: Crossings | None = None
 
     @property
     def start(self) -> int:
@@ -58,6 +60,8 @@ def correct_time(window: SeriesWindow, correction: float | None, seconds: int) -
     seconds = max(seconds, window.seconds)
     if correction is None:
         return replace(window, seconds=seconds)
+    if window.crossings:
+        window = replace(window, crossings=crossings.shift(window.crossings, correction))
     return replace(window, seconds=seconds, at=window.at + correction, boot="")
 
 
@@ -71,4 +75,7 @@ def _merge(first: SeriesWindow, second: SeriesWindow) -> SeriesWindow:
         mean = (first.last * first.count + second.last * second.count) / count
         last = min(high, max(low, mean))  # rounding must not put it beyond the extremes
     is_retained = first.is_retained and second.is_retained
+    if first.crossings or second.crossings:
+        merged = crossings.merge(first.crossings or {}, second.crossings or {})
+        newer = replace(newer, crossings=merged)
     return replace(newer, low=low, last=last, high=high, count=count, is_retained=is_retained)

@@ -1,16 +1,20 @@
 """Each QoS 1 message that a site's broker has accepted reaches the recorder of ``collect``."""
 
+import json
 import os
 import select
 import signal
+import socket
+import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.integration.test_collect import publish
+from tests.integration.test_collect import publish, wait_for_broker
 from tests.integration.test_functions import fill
 from tests.support import manual_node
 from tests.support.labs import Lab, wait
@@ -29,11 +33,15 @@ ports = [1883]
 publish = "site"
 order = "start-first"
 health = { tcp = ":1883" }
+secrets = { users = "/run/secrets/users", pw = "/run/secrets/pw" }
+reload = "HUP"
 collect = [
+  { topic = "mqtt://mqtt/door/+", values = { open = "." }, username = "u", password_secret = "pw" },
   { topic = "mqtt://mqtt/n/+", values = { n = "." } },
   { topic = "mqtt://mqtt/leak/+", values = { wet = "." } },
 ]
 alerts.wet = { metric = "wet", above = 0 }
+alerts.open = { metric = "open", above = 0, for = "1m" }
 """
 NODES = ("n1", "n2", "n3")
 FAILOVERS = 10
@@ -46,6 +54,10 @@ def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
     with lab_pool.lease(__file__, nodes=len(NODES)) as lab:
         root = tmp_path_factory.mktemp("mosquitto")
         fill(root, "mosquitto")
+        with (root / "broker.conf").open("a") as config:
+            config.write("password_file /run/secrets/users\n")
+        set_secret(lab, "pw", "first")
+        set_secret(lab, "users", password_file(lab, "first"))
         command = [f"--command={word}" for word in ("/usr/sbin/mosquitto", "-c", "/broker.conf")]
         lab.lab("image", str(root), "plain-broker:1", *command)
         lab.edgectl("deploy", lab.manifest("cold", COLD), "--yes")
@@ -63,6 +75,39 @@ def running_sensors(lab: Lab) -> Iterator[NumberedSensors]:
 def sensors(running_sensors: NumberedSensors) -> NumberedSensors:
     take_lost_messages(running_sensors)
     return running_sensors
+
+
+def set_secret(lab: Lab, name: str, value: str, *options: str) -> None:
+    lab.edgectl("secret", "set", f"cold/{name}", "--from-file", "-", *options, given=value)
+
+
+def password_file(lab: Lab, password: str) -> str:
+    path = lab.folder / f"users-{password}"
+    subprocess.run(["mosquitto_passwd", "-c", "-b", path, "u", password], check=True)
+    return path.read_text()
+
+
+def wait_for_door(lab: Lab, sensor: str, state: str) -> None:
+    def has_state() -> bool:
+        rows = lab.rows_or_none("metrics", "cold")
+        return (sensor, state) in {(row["sensor"], row["state"]) for row in rows}
+
+    wait(has_state, f"{sensor} to be {state}", within=200, every=3)
+
+
+@contextmanager
+def failed_over(lab: Lab) -> Iterator[str]:
+    """Yield the broker's new device, while the former one is off."""
+    former = broker_node(lab)
+    others = [each for each in NODES if each != former]
+    lab.lab("kill", former)
+    try:
+        (node,) = wait(lambda: [e for e in others if lab.containers(e, "cold")], "a move", every=2)
+        wait_for_broker(lab, node)
+        yield node
+    finally:
+        lab.lab("boot", former)
+        wait(lambda: all(e["state"] == "ready" for e in lab.rows("get", "nodes")), former, every=1)
 
 
 def broker_node(lab: Lab) -> str:
@@ -92,6 +137,38 @@ def take_lost_messages(sensors: NumberedSensors) -> dict[int, float]:
 
 def wait_for_alert(lab: Lab, sensor: str) -> None:
     wait(lambda: f" {sensor} wet" in str(lab.rows("alerts")), sensor, within=120, every=2)
+
+
+@pytest.mark.timeout(600)
+def test_door_that_opened_before_a_failover_alerts_until_it_closes(lab: Lab) -> None:
+    def has_alert() -> bool:
+        return " front open" in str(lab.rows("alerts"))
+
+    publish(lab, broker_node(lab), "door/front", "ON")
+    wait_for_door(lab, "front", "pending")
+    with failed_over(lab) as node:
+        lab.lab("restart", "hub")
+        socket.create_connection((f"{lab.prefix}.2", 8443), 5).close()
+        wait(has_alert, "the alert", within=240, every=5)
+        publish(lab, node, "door/front", "OFF")
+        wait(lambda: not has_alert(), "the alert to end", within=240, every=5)
+
+
+def test_standby_logs_in_with_the_previous_password(lab: Lab) -> None:
+    def has_warned(node: str) -> bool:
+        lines = lab.edgectl("events", "--after=0", "-o", "json").stdout.splitlines()
+        return any(
+            e["kind"] == "old password" and e["node"] == node for e in map(json.loads, lines)
+        )
+
+    set_secret(lab, "pw", "second", "--wait")
+    set_secret(lab, "users", password_file(lab, "second"), "--wait")
+    set_secret(lab, "pw", "third", "--wait")
+    with failed_over(lab) as node:
+        publish(lab, node, "door/back", "ON")
+        wait_for_door(lab, "back", "pending")
+        wait(lambda: has_warned(node), "the standby to report the old password", every=2)
+    set_secret(lab, "users", password_file(lab, "third"), "--wait")
 
 
 def test_start_first_update_loses_nothing(lab: Lab, sensors: NumberedSensors) -> None:

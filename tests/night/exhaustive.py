@@ -270,9 +270,9 @@ EXHAUSTIVE_PARTS = {
     ),
     "collect-losses": Part(
         15,
-        "numbered MQTT messages through an update, restarts and ten failovers",
+        "MQTT messages, alarms and passwords through an update, restarts and failovers",
         integration("collect_losses"),
-        ("node/readings", "node/functions", "edge/mqtt"),
+        ("hub/series", "node/readings", "node/functions", "edge/mqtt"),
     ),
     "jobs": Part(
         15,

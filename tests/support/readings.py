@@ -109,6 +109,12 @@ class SensorDevice:
     def uptime(self) -> float:
         return self.now - self._booted_at
 
+    def set_time(self, now: float) -> None:
+        """Set the wall clock, without changing the uptime."""
+        self._booted_at += now - self.now
+        self.now = now
+        self.store.clock.follow_wall_clock()
+
     def start_daemon(self) -> None:
         """Start a daemon; the previous one is killed."""
         clocks = ClockSources(

@@ -17,7 +17,7 @@ from edge.ctl.fleet import overview
 from edge.health import FleetRows, Kind, Problem, Subject, sensors
 from edge.health.rows import SilentSensor
 from edge.model import DeviceProblem
-from edge.model.metrics import AlertRule
+from edge.model.metrics import AlertRule, Collect
 from edge.telemetry.series import BatchSeries, SeriesBatch, SeriesKey
 from hub.alerts import detection, finished_excursions, lifecycle, storage
 from hub.alerts.loop import AlertEvaluator
@@ -28,8 +28,10 @@ from hub.dashboard.pages import metrics
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts.times import TimeFormatter
 from hub.fleet.devices import DevicePresence
+from node.readings.recorder import Reading
 from tests.edge.health.test_views import api_rows, dashboard, doctor_findings
 from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier, write_config
+from tests.node.readings.test_local_alerts import Freezer
 from tests.support import builders, offline_hub
 from tests.support.builders import NOW, Device, signed
 from tests.support.receivers import receiving
@@ -617,3 +619,107 @@ async def test_a_retained_change_alerts_but_does_not_reset_missing_for(room):
     assert room.notified("metric-missing")
     await room.live(curve(40, 43))
     assert [each.state for each in room.rows()] == ["ok"]
+
+
+@pytest.mark.parametrize("uplink", ["lan", "wan"])
+@pytest.mark.parametrize(
+    ("toggles", "count"),
+    [
+        ((50, 71), 0),
+        ((65, 120), 0),
+        ((10, 111), 1),
+        ((55, 117), 1),
+        ((5, 50, 55, 100, 105, 150), 0),
+        ((*range(1, 12), *range(75, 90)), 1),
+    ],
+)
+async def test_for_counts_from_reading_to_reading(room, tmp_path_factory, uplink, toggles, count):
+    """The batches come from a real device, whose value changes sides at these seconds."""
+    await room.deploy(above=-15.0, duration=60.0)
+    await room.wait(1)
+    device = Freezer(tmp_path_factory.mktemp("device"), 60.0, uplink=uplink)
+    start = (at(1) // 3600 + 2) * 3600 - 600
+    device.set_time(start - 30)
+    workloads = dict.fromkeys([SOURCE], *device.workloads.values())
+    values = {-20: COLD} | {e: COLD if i % 2 else WARM + i for i, e in enumerate(toggles)}
+    for second in sorted({*values, *range(20, 740, 60)}):
+        room.clock.now = device.now = start + second
+        device.alerts.update(workloads)
+        if second in values:
+            assert not device.record([Reading(SeriesKey(SOURCE, "f1", "temp_c"), values[second])])
+        await device.run(1, step=1)
+        while device.hub.received:
+            room.writer.series.receive("n1", msgspec.json.encode(device.hub.received.pop(0)))
+            await room.writer.series.commit()
+        await room.evaluator.evaluate()
+    assert room.rows()
+    assert len({each.began_at for each in room.notified()}) == len(device.events) == count
+
+
+async def test_a_window_that_a_dead_device_had_saved_does_not_reopen_a_door(room):
+    await room.deploy(above=-15.0, duration=60.0)
+    await room.wait(2)
+    for node, value, second in (("n1", WARM, 5), ("n2", COLD, 40), ("n1", WARM, 5)):
+        series = {"of": SOURCE, "name": "temp_c", "points": [(0, value, value, value)]}
+        series["crossings"] = {">-15.0": [(second, value == WARM)]}
+        await room.send({}, node=node, at=at(1), series=[series])
+    await room.wait(3)
+    assert [(each.value, each.state) for each in room.rows()] == [(COLD, "ok")]
+
+
+@pytest.mark.parametrize("is_confirmed", [False, True])
+async def test_a_value_from_a_dead_device_holds_at_its_successor(room, is_confirmed):
+    await room.deploy(above=-15.0, duration=180.0)
+    await room.wait(2)
+    await room.send({1: WARM}, node="n2")
+    await room.restart()
+    await room.wait(5)
+    if is_confirmed:
+        await room.send({})
+    await room.live({7: COLD})
+    await room.wait(11)
+    assert room.periods() == [(at(1), 0)] * is_confirmed + [(at(1), at(7))]
+
+
+async def test_a_drained_device_does_not_confirm_a_value_between_its_successors_batches(room):
+    await room.deploy(above=-15.0, duration=180.0)
+    await room.wait(2)
+    await room.send({1: WARM}, node="n2", every_s=3600)
+    await room.wait(6)
+    await room.send({}, node="n2", every_s=3600)
+    await room.wait(8)
+    await room.send({2: COLD}, every_s=3600)
+    await room.wait(10)
+    assert not room.notified()
+
+
+@pytest.mark.parametrize("every", [1, 60])
+@pytest.mark.parametrize("backlog", [False, True])
+async def test_a_value_from_a_lost_site_alerts_once_it_is_stale(room, every, backlog):
+    await room.deploy(above=-15.0, duration=180.0)
+    await room.wait(3)
+    await room.send({1: WARM}, every_s=every * 60, backlog=backlog)
+    room.clock.now = at(60 + every)
+    await room.wait(62 + every)
+    assert not room.notified()
+    await room.wait(66 + every)
+    assert room.periods() == [(at(1), 0)]
+
+
+async def test_doctor_gives_the_start_of_an_excursion_once(room):
+    await room.live({0: WARM, 1: WARM})
+    (alert,) = room.notified()
+    assert alert.text in {each.text for each in doctor_findings(api_rows(room.writer.state), alert)}
+
+
+async def test_a_collected_metric_has_time_for_its_first_reading(room):
+    await room.live({0: COLD})
+    entry = Collect(topic="mqtt://10.0.0.9/door", values={"open": "."})
+    rule = AlertRule(metric="open", above=0.0)
+    workload = builders.workload(every="site", collect=(entry,), alerts={"door": rule})
+    document = builders.deployment(version=2, workloads=(workload,))
+    await offline_hub.post(room.writer, signed(document))
+    for age, count in ((60, 0), (3600, 1)):
+        changes = {"series": {"web": room.rows()}, "now": document.issued_at + age}
+        rows = msgspec.structs.replace(api_rows(room.writer.state), **changes)
+        assert len(list(sensors.check_rules(rows))) == count

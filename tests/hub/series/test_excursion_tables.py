@@ -50,7 +50,7 @@ def test_any_order_gives_the_excursions_of_the_sorted_points(points, duration, i
     def review(upload: DeviceUpload):
         return ExcursionReview(
             rules=rules,
-            running=workloads,
+            running={KEY.source: "n1"},
             uploads={"n1": upload},
             receiving_since=0,
             now=now,

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from edge import files
 from edge.model.metrics import AlertRule
 from node.readings.local_alerts import LocalAlerts
 from node.readings.recorder import Reading
@@ -128,3 +129,42 @@ async def test_a_saved_crossing_does_not_replace_a_later_reading(tmp_path):
     device.cut_power()
     await device.run(180)
     assert device.hub.points == {(KEY, START): (6, 6, 7)}
+
+
+async def test_a_local_alert_does_not_wait_for_the_end_of_a_window(tmp_path):
+    device = Freezer(tmp_path, 60.0, uplink="wan")
+    await device.measure(-18, 100)
+    await device.measure(7, 40)
+    assert not device.active()
+    await device.measure(8, 40)
+    assert device.active()
+
+
+async def test_a_device_without_readings_confirms_the_silence_also_after_an_outage(tmp_path):
+    device = Freezer(tmp_path, 60.0)
+    for is_up in (True, False, True):
+        device.hub.stores = lambda _, is_up=is_up: is_up
+        await device.run(300, step=20)
+    assert device.hub.received[-1].until >= device.now - 120
+
+
+async def test_a_flapping_sensor_spares_the_flash_the_link_and_other_sensors(tmp_path, monkeypatch):
+    device = Freezer(tmp_path, 600.0)
+    writes = []
+    write = files.write
+    monkeypatch.setattr(files, "write", lambda *args: writes.append(write(*args)))
+    for step in range(60):
+        await device.measure(-14 - step % 2, 20)
+    assert len(device.hub.received) <= 30
+    assert len(writes) <= 8
+    device.record([Reading(series_key(1), 7)])
+    device.cut_power()
+    assert series_key(1) in {each.key for each in device.store.buffer.values()}
+
+
+async def test_a_crossing_is_sent_at_once_on_a_lan_with_many_series(tmp_path):
+    device = Freezer(tmp_path, 600.0)
+    await device.run(80, series=32, step=20)
+    assert device.pipeline.budget.schedule.every > 60
+    await device.measure(7, 20)
+    assert device.hub.points[KEY, START + 60][1] == 7
