@@ -103,6 +103,7 @@ def test_secrets_and_spare_cards_outlast_three_operators(shop):
     heir = shop.operator("heir")
     assert readable(heir) == readable(shop.site) == values
     assert "warning" not in heir.edgectl("secret", "list").stderr
+    assert '"unverified"' not in heir.edgectl("audit", "-o", "json").stdout
 
 
 def test_sync_fails_until_the_takeover_and_then_every_device_gets_the_value(shop):

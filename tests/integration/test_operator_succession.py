@@ -73,7 +73,7 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             anna.edgectl("operator", "countersign", lost, code=1)
             anna.edgectl("operator", "countersign", lost, "--yes", code=1)  # the revocation list
             assert not recognised()
-            anna.edgectl("operator", "countersign", lost, "--yes", given="y\n")
+            anna.edgectl("operator", "countersign", lost, "--yes", "--close-tokens", given="y\n")
             wait(lambda: recognised() == {"n1", "n2", "n3", "n5"}, "the old devices of both sites")
             anna.edgectl("deploy", anna.manifest("shop", SHOP), "--yes")
             read = ("exec", "shop/db.1", "--", "/bin/busybox", "cat", "/run/secrets/pw")
@@ -85,7 +85,7 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             lab.lab("boot", "hub")
             wait(lambda: anna.rows_or_none("get", "nodes"), "the hub")
             wait(lambda: not needs_countersignature(anna), "the alert to end", within=180)
-            anna.edgectl("operator", "countersign", lost)
+            anna.edgectl("operator", "countersign", lost, "--close-tokens")
             entries = map(json.loads, anna.edgectl("audit", "-o", "json").stdout.splitlines())
             assert any(len(each["signers"]) == 2 for each in entries)
 
@@ -134,6 +134,23 @@ def test_new_device_never_takes_over_with_a_failed_revision(tmp_path_factory, is
                 lab.edgectl("deploy", lab.manifest("till", fixed), "--yes")
             revision = 3 if is_signer_removed else 1
             wait(lambda: ("new", revision) in running(), "the takeover", within=120)
+
+
+@pytest.mark.long
+def test_taking_over_a_secret_restarts_no_container(tmp_path_factory):
+    text = 'name = "shop"\n[workload.web]\nimage = "REGISTRY/web:1"\nsecrets = { pw = "$PW" }'
+    with labs.lab(tmp_path_factory.mktemp("secret-takeover"), "--nodes", "1") as lab:
+        anna = add_operator(lab, "anna")
+        anna.edgectl("secret", "generate", "shop/pw")
+        anna.edgectl("deploy", anna.manifest("shop", text), "--yes")
+        (container,) = lab.containers("n1", "shop")
+        inspect = f"podman inspect -f '{{{{.State.Pid}}}}' {container}"
+        process = lab.run("n1", inspect)
+        lab.edgectl("operator", "remove", "anna", "--yes")
+        bob = add_operator(lab, "bob")
+        bob.edgectl("deploy", bob.manifest("shop", text))
+        assert "warning" not in bob.edgectl("secret", "sync").stderr
+        assert lab.run("n1", inspect) == process
 
 
 @pytest.mark.long

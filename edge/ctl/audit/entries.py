@@ -57,8 +57,8 @@ class AuditVerifier(Struct, kw_only=True):
             entry = self._open(item.envelope.encode())
         except WireError as error:
             return replace(self._report(item, str(error)), type="invalid")
-        # A countersigned join token has the same digest as the original.
-        keys = (each.key for each in entry.signers if entry.action == "voucher")
+        # A countersigned join token or secret has the same digest as the original.
+        keys = (each.key for each in entry.signers if entry.action in {"voucher", "secret"})
         identity = (entry.digest, *keys)
         if identity in self._seen:
             return self._report(item, "repeats an earlier entry")
