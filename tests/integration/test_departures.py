@@ -192,15 +192,21 @@ def adopt_new_hub(site):
     site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
 
 
-def test_the_last_usable_key_stays_and_the_only_reader_hands_over(alone):
+def test_neither_a_recovery_file_nor_an_expired_key_lets_the_last_operator_go(alone, tmp_path):
+    (tmp_path / "passphrase").write_text("correct horse battery staple")
+    alone.site.extra["EDGE_PASSPHRASE_FILE"] = str(tmp_path / "passphrase")
+    alone.ec("fleet", "recovery-file", str(tmp_path / "shop.recovery"))
+    alone.ec("operator", "remove", "operator", code=1)
+    alone.operator("expired", "--expires", "1s")
+    wait_for_an_expiry(alone)
+    alone.ec("operator", "remove", "operator", code=4)
+
+
+def test_the_only_reader_of_a_secret_hands_it_over(alone):
     alone.ec("secret", "generate", "db/pw")
     values = readable(alone.site)
     with alone.only_the_root_key():
-        heir = alone.operator("heir", "--expires", "1s")
-    wait_for_an_expiry(alone)
-    alone.ec("operator", "remove", "operator", code=1)
-    with alone.only_the_root_key():
-        alone.ec("operator", "renew", "heir")
+        heir = alone.operator("heir")
     (root,) = alone.site.home.rglob("root.key")
     with acting_as(heir) as patch:
         patch.setattr(terminal, "is_interactive", lambda: True)

@@ -123,9 +123,9 @@ def test_the_scope_applies_the_same_folder_and_nothing_restarts(admin, anna, fol
     assert read.stdout == "onekept\n"
 
 
-def test_the_scope_can_share_and_replace_the_secret_and_roll_back(admin, anna):
-    add_operator(admin, "carl", "--site", "lab", "--scope", "north")
-    assert "shop/pw" in anna.edgectl("secret", "sync", "shop").stderr
+def test_the_scope_can_use_and_replace_the_secret_and_roll_back(admin, anna):
+    carl = add_operator(admin, "carl", "--site", "lab", "--scope", "north")
+    assert "warning" not in carl.edgectl("secret", "sync", "shop").stderr
     anna.edgectl("rollout", "undo", "shop", "--to", "1", "--yes")
     set_secret(anna, "two")
     wait_for_secret(admin, "two")

@@ -50,7 +50,8 @@ class Takeover(Struct, frozen=True, kw_only=True):
             holders = f", for {', '.join(devices)}" if devices else ""
             yield f"  {value.title}: version {value.version}, {scope}{holders}"
         if any(each.stream in self.review.open_tokens for each in self.documents):
-            yield "If these join files may be in the wrong hands, add --close-tokens."
+            command = f"edgectl operator countersign {self.operator} --close-tokens"
+            yield f"If these join files may be in the wrong hands, use `{command}` instead."
 
 
 def prepare(fleet: Fleet, operator: str, *, close_tokens: bool = False) -> Takeover:

@@ -301,7 +301,8 @@ def _remove_key(
     usable = [each for each in recovery.signing_operators(trust) if each.expires_at > fleet.now()]
     if usable == [removed]:
         advice = "run `edgectl operator add` or `edgectl operator renew` first"
-        raise ConfigError(f"cannot remove operator {name!r}: no other operator can sign; {advice}")
+        problem = f"cannot remove operator {name!r}: no other operator can sign"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
     if _local_key(fleet) == removed.key:
         _share_secrets(fleet, document.operators)
     _warn_of_sole_copies(fleet, removed, is_yes=is_yes)
