@@ -71,7 +71,7 @@ def hub(tmp_path):
 
 @pytest.fixture
 def connect(hub, tmp_path):
-    return lambda _=None: replace(test_edgectl.run(tmp_path / "home", hub), _root=a.ROOT)
+    return lambda _=None: replace(test_edgectl.run(tmp_path / "home", hub), _root=world.ROOT)
 
 
 @pytest.fixture

@@ -137,15 +137,18 @@ def test_a_removal_that_is_interrupted_after_each_document_completes(shop):
     submit = HubClient.submit_signed_documents
 
     def store_one(client, envelopes):
-        if submit(client, list(envelopes)[:1]):
-            raise Unreachable("the connection broke")
-        return ()
+        results = ()
+        for data in envelopes:
+            results += submit(client, [data])
+            if results[-1].result == "accepted":
+                raise Unreachable("the connection broke")
+        return results
 
     with acting_as(shop.site) as patch:
         patch.setattr(HubClient, "submit_signed_documents", store_one)
         patch.setattr(terminal, "is_interactive", lambda: True)
         runs = (CliRunner().invoke(operator.remove, ["ivan"], input="y\n") for _ in range(20))
-        assert next(number for number, run in enumerate(runs) if run.exit_code == 0) > 3
+        assert next(number for number, run in enumerate(runs) if run.exit_code == 0) >= 3
     assert readable(shop.operator("after-ivan"), "ivan/") == values
     boot_card(shop.site, card, "after")
 

@@ -72,8 +72,10 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
     return len(result.documents)
 
 
-def _never_set(fleet: Fleet, missing: Iterable[str]) -> list[str]:
+def _never_set(fleet: Fleet, missing: list[str]) -> list[str]:
     """Leave out the values that only need a countersignature, which have their own warning."""
+    if not missing:
+        return []
     lapsed = (each.document for each in fleet.snapshot.rejected.values() if each.is_lapsed)
     names = {each.name for each in lapsed if isinstance(each, Secret) and not each.is_removed}
     return [name for name in missing if name not in names]
