@@ -4,7 +4,8 @@
   preceded by their join tokens and enrolment records.
 - So does a device that may take a replica over, in advance. Without them, a failover would start
   the previous revision.
-- A device that must roll back gets reports from devices on which the revision failed.
+- A device that must roll back gets reports from devices on which the revision failed. So does one
+  with a copy of the data, which the old revision may open only in a rollback.
 - It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
   concern only the hub.
 
@@ -115,7 +116,7 @@ def health_reports_for_device(
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     standby = _standby_rollouts(sources, status)
-    if not (standby or (assignment and (names or upgrade_proof))):
+    if not (standby or names or (assignment and upgrade_proof)):
         return HealthReportsForDevice()
     names = sorted({*names, *standby})
     commands = (each for name in names for each in _control_document(sources, name))
@@ -143,11 +144,17 @@ def pick_witness_reports(
 def _relevant_rollouts(
     sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
-    """Return the deployments in a rollout that a device runs or is assigned."""
-    names = {each.deployment for each in status.replicas}
+    """Return the deployments in a rollout that a device runs, is assigned or has data of."""
+    names = {each.deployment for each in status.replicas} | _rollbacks_with_data(sources, status)
     if assignment:
         names.update(each.deployment for each in assignment.replicas)
     return sorted(names & sources.rollouts.keys())
+
+
+def _rollbacks_with_data(sources: HealthReportSources, status: DeviceStatus) -> set[str]:
+    """Return the deployments whose failed revision may have written data that a device has."""
+    names = {deployment_of(each.slots[0]) for each in status.data or ()} & sources.rollouts.keys()
+    return {name for name in names if sources.rollouts[name].is_rollback}
 
 
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
@@ -373,20 +380,15 @@ def _needed_proofs(
     sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment | None
 ) -> Iterable[SignedHealthReport]:
     """Return the health reports that a device needs for a pending update or rollback."""
-    if assignment is None:
-        return ()
     scope = sources.rollouts[name].scope
     selected = sources.evidence[name]
     running = _slots_on_new_revision(status.replicas, scope)
-    assigned = _slots_on_new_revision(assignment.replicas, scope)
+    assigned = _slots_on_new_revision(assignment.replicas if assignment else (), scope)
     # Removing a slot of the new revision counts as a rollback too.
     updates = bool(assigned - running)
-    rolls_back = bool(running - assigned)
-    # A copy's data may be from the new revision, which then only a rollback may replace.
-    reported = {each.slot for each in status.replicas}
-    arriving = (e for e in assignment.replicas if e.deployment == name and e.slot not in reported)
-    rolls_back |= bool(status.data) and any(arriving)
-    rolls_back |= assignment.ahead  # an earlier offline bundle may have updated the device
+    rolls_back = bool(running - assigned) or name in _rollbacks_with_data(sources, status)
+    if assignment and assignment.ahead:  # an earlier offline bundle may have updated the device
+        rolls_back = True
     wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
     return (*wave_proofs, *(selected.bad if rolls_back else ()))

@@ -226,7 +226,7 @@ def test_no_evidence_without_a_rollout_or_an_assignment() -> None:
     assert evidence_for(Hub(), N1) == HealthReportsForDevice()
     hub = rollout_hub.past_canary()
     hub.state.assignments.pop(N2.id)
-    assert evidence_for(hub, N2) == HealthReportsForDevice()
+    assert not evidence_for(hub, N2).documents
 
 
 @pytest.fixture
