@@ -196,7 +196,7 @@ def futile_takeovers(
 
 
 def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether the newest revision rules out a replica that came here by failover.
+    """Return whether an update or a rollback rules out a replica that came here by failover.
 
     If the hub never learned of the takeover, this device may get no assignment that omits it.
     """
@@ -204,7 +204,10 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
     workload = rules.workload(place)
     if workload is None or workload.failover == "none" or place.term <= 1:
         return False
-    is_in_rollout = is_outgoing(place.version, newest) and place.slot in rules.device.planned
+    is_planned = place.slot in rules.device.planned
+    if not is_planned and _rollback_removes(place, newest, rules):
+        return True
+    is_in_rollout = is_outgoing(place.version, newest) and is_planned
     return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
 
 
@@ -246,9 +249,12 @@ def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceSta
     """Return the device's site, labels and scheduling state, from its verified documents."""
     node = ledger.nodes.get(me)
     approval = ledger.word_on(me)
+    site = ledger.site_of(me)
+    members = (each for each, device in ledger.names.items() if ledger.site_of(device) == site)
     return DeviceStatus(
         name=name,
-        site=approval.site if approval else "",
+        site=site,
+        site_members=frozenset(members),
         labels={**(approval.labels if approval else {}), **facts_labels(facts)},
         scheduling=node.scheduling if node else "active",
         is_ready=ledger.may_run(me),

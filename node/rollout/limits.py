@@ -63,6 +63,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     is_revoked: bool = False
     planned: Mapping[str, PlanSlot] = field(default_factory=dict)
     """The replicas in the failover plan of this device's site, by replica ID."""
+    site_members: frozenset[str] = frozenset()
+    """The names of the devices that operators have put at this site."""
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 

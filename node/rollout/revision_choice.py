@@ -171,7 +171,26 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
     announced = replace(place, version=device.ownership.superseded.get(place.slot, 0))
     if _may_continue(announced, rules) and rules.allows(announced):
         return (Candidate(announced, "takeover", is_admitted=True),)
+    if _is_added_in_open_wave(place, rules):
+        return (Candidate(place, "takeover", is_admitted=True),)
     return inferred_revisions.takeover_candidates(place, rules)
+
+
+def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
+    """Return whether only the newest revision has a replica, and its lost owner could start it.
+
+    After a rename, its predecessor is gone, so waiting for this device's wave would be an outage.
+    """
+    newest = rules.deployments[place.deployment]
+    planned = rules.device.planned.get(place.slot)
+    if planned is None or planned.node not in rules.device.site_members:
+        return False
+    if planned.version < place.version or replica_spec(
+        place.slot, newest.fallback, rules.revisions
+    ):
+        return False
+    gates = rules.device.rollout_gates
+    return revision_rules.check_update(newest, gates, planned.node, is_running=False) is None
 
 
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
@@ -182,8 +201,8 @@ def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """
     signed = rules.deployment_for_replica(place)
     newest = rules.deployments[place.deployment]
-    if signed is None:
-        return False
+    if signed is None or replica_spec(place.slot, 0, {}, signed) is None:
+        return False  # its data may have been written under another name
     if place.version in {newest.fallback, data_revision(place.slot, rules)}:
         return True
     if place.version == newest.version:

@@ -324,3 +324,24 @@ def test_replica_that_arrives_without_a_record_runs_the_rollback_target(version)
     signed = replace(signed, device=replace(signed.device, planned={SLOT: entry}))
     candidates = revision_choice.assigned_candidates(replace(place(version), term=2), None, signed)
     assert revision_choice.choose_revision(candidates, None, signed, BakeState()).place.version == 2
+
+
+@pytest.mark.parametrize("writer", [0, 2])
+@pytest.mark.parametrize(
+    ("owner", "neighbour", "action", "version"),
+    [
+        (CANARY, CANARY, "pause", 3),
+        (CANARY, CANARY, "abort", 0),
+        (CANARY, "n3", "pause", 0),
+        ("n3", "n3", "pause", 0),
+    ],
+)
+def test_renamed_replica_is_taken_over_only_from_a_neighbour_in_an_open_wave(
+    owner, neighbour, action, version, writer
+):
+    signed = in_closed_wave(0, writer, controls=orders(action))
+    entry = PlanSlot(slot=SLOT, node=owner, device="", version=3, term=1)
+    device = replace(signed.device, planned={SLOT: entry}, site_members=frozenset({neighbour}))
+    old = a.deployment(version=2, workloads=(replace(NEWEST.workloads[0], name="old"),))
+    signed = replace(signed, device=device, revisions={("web", 2): old})
+    assert takeover_revision(SLOT, signed) == version
