@@ -165,6 +165,10 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
     newest = rules.deployments.get(place.deployment)
     if newest is None or newest.rollout is None or not newest.fallback:
         return (Candidate(place, "takeover"),)
+    is_joining = newest.together and place.slot not in device.planned and rules.allows(place)
+    if is_joining and device.rollout_gates.has_begun_here(newest):
+        # Only its updated group brings it here. An older revision would be removed again at once.
+        return (Candidate(place, "takeover", is_admitted=True),)
     recorded = replace(place, version=recorded_revision(place.slot, rules))
     if _may_continue(recorded, rules):
         return (Candidate(recorded, "takeover", is_admitted=True),)

@@ -345,3 +345,12 @@ def test_renamed_replica_is_taken_over_only_from_a_neighbour_in_an_open_wave(
     old = a.deployment(version=2, workloads=(replace(NEWEST.workloads[0], name="old"),))
     signed = replace(signed, device=device, revisions={("web", 2): old})
     assert takeover_revision(SLOT, signed) == version
+
+
+@pytest.mark.parametrize("writer", [0, 2])
+@pytest.mark.parametrize("version", [2, 3])
+def test_unplanned_member_joins_its_group_at_the_groups_revision(version, writer):
+    """At its old revision, it was given up and taken again without end, which stopped the group."""
+    signed = in_closed_wave(0, writer, admitted=frozenset({("web/db.1", version)}))
+    signed = replace(signed, deployments={"web": replace(NEWEST, together=True)})
+    assert takeover_revision(SLOT, signed) == version

@@ -9,7 +9,7 @@ from itertools import combinations
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import deployment_of, workload_of
+from edge.names import deployment_of, parts_of, workload_of
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.network import BROKER, links_of_host
 from tests.sim.combined import convergence
@@ -168,8 +168,18 @@ class DowntimeMonitor:
             for e in subjects
             if e in facts.move_asked_at
         )
-        allowed = (facts.allowed_devices(e.slot, e.workload) for e in self._find_requests(replica))
-        return is_asked or any(run.node not in each for each in allowed)
+        return is_asked or any(self._must_leave(run, e) for e in self._find_requests(replica))
+
+    def _must_leave(self, run: ContainerRun, request: _Request) -> bool:
+        """Return whether a revision rules out a device, or forms a ``strict`` group elsewhere."""
+        facts = self._facts
+        if run.node not in facts.allowed_devices(request.slot, request.workload):
+            return True
+        if not (run.is_strict and request.revision.together) or facts.revision(run).together:
+            return False
+        others = (e for e in facts.runs(request.revision.name) if e.is_running)
+        suffix = parts_of(request.slot)[2]
+        return any(e.node != run.node and parts_of(e.slot)[2] == suffix for e in others)
 
     def _find_excuses(self, replica: _Replica, request: _Request) -> Iterator[Limit | Cause]:
         facts = self._facts
