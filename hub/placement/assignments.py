@@ -24,7 +24,7 @@ from msgspec import Struct, field
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of, workload_of
-from edge.placement import data_moves, replicated, volumes
+from edge.placement import data_moves, replicated, slot_kinds, volumes
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.replicated import Holder
@@ -295,7 +295,7 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
         for slot in places
         if (old := outgoing_spec(desired, slot, desired.versions.get(slot, 0)))
         and old[1].run is None
-        and _is_absent(old[1], desired.deployments.get(old[0].name))
+        and _same_workload(slot, desired.deployments.get(old[0].name)) is None
     }
     if not removed:
         return places
@@ -325,7 +325,7 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
 
 def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Deployment) -> bool:
     """Return whether a replica takes a volume over from the workloads of revision ``old``."""
-    before = old.workloads_by_name.get(workload_of(slot))
+    before = _same_workload(slot, old)
     if before is None:
         return True
     is_superseded = (old.name, old.version) in desired.superseded
@@ -333,8 +333,11 @@ def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Depl
     return has_left and source not in volumes.writable_mount_sources(before)
 
 
-def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
-    return deployment is None or workload.name not in deployment.workloads_by_name
+def _same_workload(slot: Slot, revision: Deployment | None) -> Workload | None:
+    """Return a replica's workload in another revision. A change of ``every`` is like a rename."""
+    workload = revision.workloads_by_name.get(workload_of(slot)) if revision else None
+    is_same = workload and slot_kinds.replica_id_separator(workload) == parts_of(slot)[1]
+    return workload if is_same else None
 
 
 def _holder(owners: ReplicaOwners, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]) -> NodeName:
