@@ -8,8 +8,8 @@ Rules:
 - A replica is removed only for a cause that the operator signed: a newer revision, a deletion, a
   drain, a label change or a revocation. If an assignment merely omits a replica, the replica keeps
   running.
-- A newer revision does not remove a replica taken over by failover, unless the hub has moved it
-  since. The hub may not know of the takeover yet.
+- No update, rollback or drain removes a replica taken over by failover, unless the hub has moved
+  or removed it since. The hub may not know of the takeover yet.
 - A replica may also be removed once its data has been handed to a neighbour, or a neighbour that
   owned it in a later term has been drained, or still has it after its failover ended.
 - A job that shares a volume with a service follows that service, so it may also be
@@ -132,11 +132,12 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     is_updated = is_updated and not _runs_beside_update(place, offered, rules)
     is_taken_over = limits.is_taken_over(place, rules, is_updated=is_updated)
     is_old = newest.version > place.version and not is_taken_over
-    is_drained = rules.device.scheduling == "drained"
+    is_drained = rules.device.scheduling == "drained" and not is_taken_over
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
     is_moved = is_moved and not _is_group_staying(place, offered, rules)
-    return is_old or is_moved or is_surplus or _rollback_removes(place, newest, rules)
+    is_rolled_back = not is_taken_over and _rollback_removes(place, newest, rules)
+    return is_old or is_moved or is_surplus or is_rolled_back
 
 
 def _is_group_staying(

@@ -109,6 +109,7 @@ class FailoverStateMachine:
         claimed = {slot: each for slot, each in claimed.items() if slot not in undecided}
         self._apply_hub_documents(inputs, undecided, now)
         self._accept_arrivals(inputs, claimed, now)
+        self._outbid_dead_owners(inputs)
         conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         self.ownership.restore_dormant_terms()  # any earlier, it would hide the owner's claim
@@ -203,6 +204,19 @@ class FailoverStateMachine:
             awaits_data = slot in inputs.held or slot in inputs.copy_holders
             if inputs.movable[slot].is_strict and is_settled and not awaits_data:
                 self.ownership.take_over(slot, self.me, now)
+
+    def _outbid_dead_owners(self, inputs: FailoverInput) -> None:
+        """Raise a takeover's term if the hub has given the same term to a dead device.
+
+        The hub adopts only a higher term, and that device makes no claim that would raise it.
+        """
+        for slot in self._owned_slots(inputs):
+            device, term = inputs.planned.get(slot, ("", 0))
+            peer = inputs.view.peers.get(device)
+            is_tied = peer and peer.state == "dead" and term == self.ownership.current_term(slot)
+            is_running = inputs.local_state(slot).is_running
+            if is_tied and is_running and not inputs.movable[slot].is_strict:
+                self.ownership.raise_term(slot, term + 1)
 
     def _reassign_released(self, inputs: FailoverInput, now: float) -> None:
         """Record the hub's choice as the owner of each replica that this device gave up.

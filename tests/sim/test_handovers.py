@@ -218,3 +218,26 @@ def test_drain_moves_a_replica_that_the_promotion_will_remove(world, together) -
     assert moved.ready_at < first.ended_at
     assert run(world, "rollout promote shop") == ExitCode.OK
     assert {e.slot for e in world.run_for(20).container_runs if e.is_running} == {"shop/web.1"}
+
+
+def test_drain_of_an_offline_device_waits_for_the_replacements(world) -> None:
+    assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
+    world.nodes["n1"].cut_power()
+    assert run(world.run_for(30), "node drain n1 --wait") == ExitCode.OK
+    assert running(world)
+    assert any(each.text.startswith("warning: n1 ") for each in world.trace.lines)
+
+
+def test_drain_moves_a_takeover_that_the_hub_has_not_heard_of(world) -> None:
+    db = REPLICATED | {"replicate": {"every": "10s", "failover_after": "0s"}}
+    assert deploy(world, {"db": db, "web": SERVICE | {"replicas": 3}}) == ExitCode.OK
+    (first,) = (each for each in world.run_for(12).container_runs if each.volumes)
+    uplinks = network.links_between_groups([network.BROKER], sorted(world.nodes))
+    world.network.cut_links(uplinks)
+    world.nodes[first.node].cut_power()
+    taken = world.run_for(12).container_runs[-1]
+    assert (taken.slot, taken.term) == (first.slot, 2)
+    world.kernel.after(0.3, lambda: world.network.restore_links(uplinks))
+    assert run(world, f"node drain {taken.node} --wait --timeout 60s") == ExitCode.OK
+    (last,) = (each for each in world.container_runs if each.volumes and each.is_running)
+    assert last.node != taken.node

@@ -19,6 +19,7 @@ VOLUME = SERVICE | {"volumes": ["data:/data"]}
 REPLICATED = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
 STRICT = {"failover": "strict"}
 PINNED = {"failover": "none"}
+PER_SITE = {"every": "site"}
 KINDS = {
     "strict-data": REPLICATED | STRICT,
     "data": REPLICATED,
@@ -197,3 +198,35 @@ def test_job_that_cannot_pull_its_update_does_not_count_as_the_writer(world, mon
     deploy(world, new, {"together": True, "rollout": {"strategy": "canary"}}, "--timeout 1s")
     world.run_for(15).nodes[owner].cut_power()
     assert running(world.run_for(25)).version == 1
+
+
+def test_added_replica_fails_over_to_a_device_that_has_rolled_back(world) -> None:
+    assert deploy(world, {"db": SERVICE}, {}) == ExitCode.OK
+    rollout = ROLLOUT | {"on_failure": "pause"}
+    assert deploy(world, {"db": SERVICE | CRASH, "web": SERVICE}, {"rollout": rollout})
+    first = {e.workload.name: e.node for e in world.run_for(10).container_runs if e.is_running}
+    (third,) = world.nodes.keys() - first.values()
+    assert run(world, f"node cordon {third}") == ExitCode.OK
+    world.run_for(1).nodes[first["web"]].cut_power()
+    last = world.run_for(10).container_runs[-1]
+    assert (last.slot, last.node, last.term) == ("shop/web.1", first["db"], 2)
+    assert last.is_running
+    assert run(world, "rollout abort shop") == ExitCode.OK
+    assert running(world.run_for(20)).slot == "shop/db.1"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (REPLICATED | PER_SITE, {"db": REPLICATED | PER_SITE, "web": SERVICE}),
+        (REPLICATED, {"web": REPLICATED | PER_SITE}),
+        (VOLUME, {"web": VOLUME | PER_SITE}),
+    ],
+)
+def test_old_writer_stops_although_another_replica_takes_its_name(world, before, after) -> None:
+    assert deploy(world, {"web": before}, {}) == ExitCode.OK
+    update(world.run_for(12), after)
+    old, new = (each for each in world.run_for(25).container_runs if each.volumes)
+    assert new.node == old.node
+    assert not old.is_running
+    assert old.ended_at <= new.began_at

@@ -25,6 +25,7 @@ from edge.trust import Ledger
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
 STRANDED_HINT = "keep the device, and see `edgectl volumes`"
+OFFLINE_HINT = "is offline, and may run replicas until it learns of the drain"
 START_TIMEOUT = 30.0
 """Seconds to wait for a replica without data to start elsewhere. It only causes a warning."""
 
@@ -73,7 +74,9 @@ class Drain(Operation[FleetRows], kw_only=True):
         warnings += [f"warning: {volume.summary}" for volume in left]
         warnings += [f"warning: not started yet: {each}" for each in starting]
         warnings += self._removal_warnings(rows.replicas)
-        warnings += self._copy_warnings(rows.nodes)
+        warnings += dict.fromkeys(self._copy_warnings(rows.nodes))
+        offline = sorted(device_rows.unavailable_devices(rows.nodes) & names.keys())
+        warnings += [f"warning: {each} {OFFLINE_HINT}" for each in offline]
         stranded = [] if self.leaves_data else list(self._stranded_writes(rows))
         warnings += [f"warning: {text}; {STRANDED_HINT}" for text, fails in stranded if not fails]
         errors = (f"{text}; {STRANDED_HINT}" for text, fails in stranded if fails)
@@ -94,9 +97,10 @@ class Drain(Operation[FleetRows], kw_only=True):
         return not self.leaves_data and bool({*self.tracker.unreceipted} - self._staying.keys())
 
     def _starting_successors(self, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
-        """Describe the services that were healthy, and have yet to start on their next device."""
+        """Describe the services that may have run, and have yet to start on their next device."""
         drained = self.tracker.requests
-        evicted = {e.slot for e in self.before if e.node in drained and e.healthy and not e.job}
+        services = (each for each in self.before if each.node in drained and not each.job)
+        evicted = {each.slot for each in services if each.healthy or each.state == "unknown"}
         for row in replicas:
             is_successor = row.slot in evicted and row.wanted and row.node not in {"", *drained}
             if is_successor and row.state in {"waiting", "pulling", "starting"} and not row.healthy:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 
+from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
@@ -104,7 +105,8 @@ class MoveTracker(Struct, kw_only=True):
 
     def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
         """Like `review`, and check the receipts. Without data to move, devices are ignored."""
-        nodes = rows.nodes if self.moving or self.unconfirmed else ()
+        has_data = self.moving or self.unconfirmed or any(map(self._has_data_to_move, rows.nodes))
+        nodes = rows.nodes if has_data else ()
         progress = self.review(nodes, rows.replicas, elapsed)
         sources = self.receipts.sources
         for row in (each for each in nodes if each.name in self.requests):
@@ -120,6 +122,13 @@ class MoveTracker(Struct, kw_only=True):
         sources = join_truncated(sorted({self.receipts.sources[e] for e in self.unreceipted}))
         problem = f"{slots} changed device without a receipt for the last writes on {sources}"
         return f"{problem}; keep {sources}, and see `edgectl volumes`"
+
+    def _has_data_to_move(self, row: NodeRow) -> bool:
+        """Notice data that a failover has brought to a source, unknown to the hub at first."""
+        if row.name not in self.requests:
+            return False
+        leaves_data = control_labels.drain_leaves_data(row.labels)
+        return any(e.role == "primary" and (e.copies or not leaves_data) for e in row.data or ())
 
     def _may_succeed(self, status: DataStatus) -> bool:
         """Return whether a move is running, unless it looks for a target that cannot exist."""
