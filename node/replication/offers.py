@@ -71,7 +71,9 @@ def _capacity_problem(
 ) -> str:
     agent = site.agent
     failover = site.failover
-    if problem := admission.volume_conflict(spec, agent.replicas()):
+    # A replica that an update adds to a waiting unit waits for the same data.
+    is_awaited = spec.settings and inputs.local.is_assigned and inputs.local.has_volumes is False
+    if not is_awaited and (problem := admission.volume_conflict(spec, agent.replicas())):
         return problem
     if inputs.local.is_assigned or offer.return_reason:
         return ""
