@@ -106,6 +106,16 @@ def test_secrets_and_spare_cards_outlast_three_operators(shop):
     assert '"unverified"' not in heir.edgectl("audit", "-o", "json").stdout
 
 
+def test_a_removal_takes_over_the_tokens_that_the_operator_had_countersigned(shop):
+    boot_card(shop.site, create_token(shop.operator("abel"), "annex"), "inherited")
+    successor = shop.operator("zoe")
+    shop.ec("operator", "remove", "abel")
+    successor.edgectl("operator", "countersign", "abel", "--yes")
+    shop.ec("operator", "remove", "zoe", "--yes")
+    with acting_as(shop.operator("newcomer")), open_fleet() as fleet:
+        assert "inherited" in {each.name for each in fleet.snapshot.devices().values()}
+
+
 def test_sync_fails_until_the_takeover_and_then_every_device_gets_the_value(shop):
     token = create_token(shop.site, "till", uses=3)
     first = shop.stage.join("first", token)

@@ -64,7 +64,7 @@ def prepare(fleet: Fleet, operator: str, *, close_tokens: bool = False) -> Takeo
         copies = {k: e for k, e in value.copies.items() if e.is_lapsed and e.operator == operator}
         if copies and not _is_rewrapped(fleet, value):
             values.append(replace(value, copies=copies))
-    documents = review.lapsed_documents(fleet.now()).get(operator, ())
+    documents = review.lapsed_documents_of(operator, fleet.now())
     return Takeover(operator=operator, review=review, documents=documents, values=values)
 
 

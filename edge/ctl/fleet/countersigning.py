@@ -68,6 +68,17 @@ class Review(Struct, frozen=True, kw_only=True):
         unused = (each for each in tokens if not leftovers.devices_of_token(self.ledger, each.id))
         return succession.lapsed_documents(self.ledger, now, (*unused, *deletions))
 
+    def lapsed_documents_of(self, operator: str, now: float) -> list[CountersignedDocument]:
+        """Return one operator's documents, with the join tokens that they had countersigned."""
+        keys = {key for key, entry in self.ledger.operators.items() if entry.name == operator}
+        return [
+            document
+            for name, documents in self.lapsed_documents(now).items()
+            for document in documents
+            if name == operator
+            or (isinstance(document, Voucher) and keys & self.ledger.signed[document.stream])
+        ]
+
     def manual_steps(self, operator: str, now: float) -> list[str]:
         """Return a remedy for each document of a lapsed operator that is never countersigned."""
         steps = set()
