@@ -32,7 +32,7 @@ def check_instances(rows: FleetRows) -> Iterator[Problem]:
         advice = "wait a minute; then redeploy any deployment that `edgectl events` reports as lost"
         yield Problem(Kind.HUB_RECOVERING, HUB, "warning", summary, advice)
     if not rows.are_hub_keys_backed_up:
-        summary = "the hub's keys are not backed up: if its disk fails, devices must re-enrol"
+        summary = "the hub's keys are not backed up: if its disk fails, they cannot be restored"
         advice = "edgectl hub adopt URL --fingerprint FINGERPRINT (edge-hub status shows both)"
         yield Problem(Kind.HUB_KEYS_NOT_BACKED_UP, HUB, "notice", summary, advice)
 

@@ -70,7 +70,7 @@ def show(opts: GlobalOptions) -> None:
 def remove(name: str, *, yes: bool) -> None:
     """Delete context NAME and its keys from this machine.
 
-    If this is the only copy of the fleet's root key, you can never change the fleet's trusted keys
+    Without another root key or a recovery file, you can never change the fleet's trusted keys
     again.
     """
     contexts.get(name)

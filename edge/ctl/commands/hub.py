@@ -148,7 +148,7 @@ def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
     keys = hubkeys.decrypt_hub_key_backup(fleet.trusted_keys.ca, fleet.root_key(root_key))
     if keys is None or all(each.key != keys.public for each in fleet.trusted_keys.hubs):
         problem = "cannot restore the hub: the fleet has no backup of the hub's keys"
-        advice = "restore the hub from its backup, or adopt a new hub and re-enrol the devices"
+        advice = "restore the hub from its backup, or add the new hub with `edgectl hub adopt`"
         raise ConfigError(f"{problem}; {advice}")
     return keys
 

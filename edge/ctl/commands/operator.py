@@ -261,7 +261,9 @@ def remove(  # noqa: PLR0913 - one parameter for each option
         if reader := _find_read_only(fleet, name):
             _publish_read_only(fleet, msgspec.structs.replace(reader, is_removed=True), root_key)
             return
-        signed, certificates = _remove_key(fleet, name, signer, is_yes=yes)
+        signed, certificates = _remove_key(
+            fleet, name, signer, is_yes=yes, is_deleting=delete_deployments
+        )
         is_taken_over = False
         if signed is not None:
             signed = _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
@@ -283,7 +285,7 @@ def remove(  # noqa: PLR0913 - one parameter for each option
 
 
 def _remove_key(
-    fleet: Fleet, name: str, signer: SigningKey, *, is_yes: bool
+    fleet: Fleet, name: str, signer: SigningKey, *, is_yes: bool, is_deleting: bool
 ) -> tuple[RemovedOperatorResources | None, list[str]]:
     """Stop trusting an operator; return what the key signed, and notes on MQTT certificates."""
     trust = fleet.trusted_keys
@@ -313,8 +315,9 @@ def _remove_key(
     if trust.hubs and (signed is None or not can_confirm):
         advice = f"; {_takeover_advice(name)}"
     elif signed is not None:
-        again = f", and deploy {join_truncated(signed.deployments)} again unchanged"
-        advice = f"; next, check anything listed below{again if signed.deployments else ''}"
+        advice = "; next, check anything listed below"
+        if signed.deployments and not is_deleting:
+            advice += f", and deploy {join_truncated(signed.deployments)} again unchanged"
     terminal.print_message(f"{name} may no longer sign{advice}")
     return signed, certificates
 
