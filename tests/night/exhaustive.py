@@ -158,6 +158,12 @@ EXHAUSTIVE_PARTS = {
         ),
         ("edge/trust", "edge/ctl/fleet", "edge/ctl/failover"),
     ),
+    "keys": Part(
+        15,
+        "the runbooks for lost and stolen keys, with devices of earlier releases",
+        integration("key_runbooks"),
+        ("edge/trust", "edge/ctl/fleet", "edge/ctl/secrets", "hub/keys", "node/uplink"),
+    ),
     "secrets": Part(
         5,
         "secret rotation under faults, removal, and values per site",
