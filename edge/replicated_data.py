@@ -66,12 +66,12 @@ def replicating_workload(deployment: Deployment, workload: Workload) -> Workload
     """Return the workload whose `replicate` key covers the volumes of ``workload``, if any."""
     group = colocation.colocated_workloads(deployment, workload)
     services = volumes.services_sharing_volume(deployment.workloads, workload)
-    return next((each for each in (*group, *services) if each.replicate), None)
+    return next((each for each in (*group, *services) if each.replication), None)
 
 
 def uses_replication(deployments: Iterable[Deployment]) -> bool:
     """Return whether any workload of these deployments sets `replicate`."""
-    return any(each.replicate for deployment in deployments for each in deployment.workloads)
+    return any(each.replication for deployment in deployments for each in deployment.workloads)
 
 
 def find_replicated_units(

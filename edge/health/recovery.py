@@ -91,7 +91,7 @@ def _wait(rows: FleetRows, row: ReplicaRow) -> float:
     if spec is None:
         return 0.0
     owner = replicated_data.replicating_workload(deployment, spec) or spec
-    waits = [owner.replicate.failover_after if owner.replicate else 0.0]
+    waits = [owner.replication.failover_after if owner.replication else 0.0]
     for member in (owner, *colocation.colocated_workloads(deployment, spec)):
         if member.failover == "strict":
             waits += (member.lease, LEASE_WAIT)

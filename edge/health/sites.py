@@ -183,7 +183,7 @@ def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
         return False
     names = {name for each in running for name in _replicated_deployments(rows, each)}
     workloads = (each for name in names for each in rows.effective[name].workloads)
-    return any(each.replicate and each.failover != "none" for each in workloads)
+    return any(each.replication and each.failover != "none" for each in workloads)
 
 
 def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:

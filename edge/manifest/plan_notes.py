@@ -90,7 +90,7 @@ def notes(workload: Workload, *, is_replicated: bool = False) -> tuple[str, ...]
     """
     texts = []
     volumes = sorted({volume.source for volume in workload.volumes})
-    if workload.failover != "none" and volumes and not (is_replicated or workload.replicate):
+    if workload.failover != "none" and volumes and not (is_replicated or workload.replication):
         texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
     if not workload.every and not workload.replicas:
         texts.append("has replicas = 0 and runs nowhere")

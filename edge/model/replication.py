@@ -31,7 +31,10 @@ class Replicate(Value, frozen=True):
 
     every: Annotated[float, Meta(ge=MIN_SYNC_INTERVAL, le=MAX_SYNC_INTERVAL)] = 60.0
     """Seconds between two syncs."""
-    copies: Annotated[int, Meta(ge=1, le=MAX_COPIES)] = 1
+    copies: Annotated[
+        int, Meta(ge=0, le=MAX_COPIES), Since(13, values=(0,), called="copies = 0")
+    ] = 1
+    """The number of standbys. With 0, the workload's own device keeps the restore points."""
     failover_after: Annotated[float, Meta(ge=0, le=86_400)] = 60.0
     """Seconds for which a standby waits for a lost device, because a takeover loses data."""
     max_lag: Annotated[float, Meta(ge=MIN_SYNC_INTERVAL, le=365 * 86_400)] = 600.0
@@ -41,6 +44,9 @@ class Replicate(Value, frozen=True):
     def lag_limit(self) -> float:
         """Return the age from which a copy is behind. A sync takes time too."""
         return max(self.max_lag, 1.5 * self.every)
+
+
+WITHOUT_STANDBYS = Replicate(copies=0)
 
 
 class TailStatus(Value, frozen=True):

@@ -9,7 +9,7 @@ from msgspec import Meta, json
 
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
-from edge.model.replication import Replicate
+from edge.model.replication import WITHOUT_STANDBYS, Replicate
 from edge.model.value import KEEPS_CONTAINER, Since, Value
 from edge.names import (
     Digest,
@@ -351,6 +351,35 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
         return hash(self._encoded)
 
 
+BACKUP_REPOSITORY_VARIABLE = "RESTIC_REPOSITORY"
+BACKUP_PASSWORD_FILE = "/run/secrets/restic-password"  # noqa: S105 - a path
+BACKUP_KEEP_MAX = 3650 * 86_400.0
+
+
+class Backup(Value, frozen=True):
+    """Uploads a unit's volumes to a restic repository, from a helper container.
+
+    The fields from ``env`` on are like those of `Workload`, but apply only to that container.
+    """
+
+    repository: Text
+    """The address as restic takes it, with placeholders."""
+    password_secret: Name
+    image: Image
+    at: Short = "0 2 * * *"
+    """The schedule, as a five-field cron expression."""
+    zone: Short = "UTC"
+    keep: Annotated[float, Meta(ge=0, le=BACKUP_KEEP_MAX)] = 30 * 86_400.0
+    """Seconds for which snapshots are kept; 0 keeps all."""
+    env: Environment = {}
+    secrets: Annotated[dict[Name, Text], Meta(max_length=64)] = {}
+    secrets_per: Annotated[dict[Name, SecretSplit], Meta(max_length=65)] = {}
+    files: Annotated[dict[Text, FileText], Meta(max_length=64)] = {}
+    calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
+    values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
+    value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+
+
 class Workload(Value, frozen=True):
     """One container definition in a deployment."""
 
@@ -513,6 +542,40 @@ class Workload(Value, frozen=True):
     alerts: Annotated[dict[Name, AlertRule], Meta(max_length=64), Since(12), KEEPS_CONTAINER] = {}
     stale_after: Annotated[Seconds, Since(12), KEEPS_CONTAINER] = DEFAULT_STALE_AFTER
     """Seconds for which a reading counts as the current value of its series."""
+    backup: Annotated[Backup | None, Since(13), KEEPS_CONTAINER] = None
+
+    @property
+    def replication(self) -> Replicate | None:
+        """Return the replication settings in effect; ``backup`` alone means no standbys.
+
+        A workload that has any stays with its data, and gets restore points.
+        """
+        return self.replicate or (WITHOUT_STANDBYS if self.backup else None)
+
+    @property
+    def backup_helper(self) -> "Workload | None":
+        """Return the image, environment, secrets and files of the container that runs restic.
+
+        It has this workload's name, and is never scheduled.
+        """
+        backup = self.backup
+        if backup is None:
+            return None
+        own_env = {
+            BACKUP_REPOSITORY_VARIABLE: backup.repository,
+            "RESTIC_PASSWORD_FILE": BACKUP_PASSWORD_FILE,
+        }
+        return Workload(
+            name=self.name,
+            image=backup.image,
+            env=backup.env | own_env,
+            secrets=backup.secrets | {backup.password_secret: BACKUP_PASSWORD_FILE},
+            secrets_per=backup.secrets_per,
+            files=backup.files,
+            calls=backup.calls,
+            values=backup.values,
+            value_tables=backup.value_tables,
+        )
 
     @property
     def images(self) -> tuple[Image, ...]:

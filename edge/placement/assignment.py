@@ -137,7 +137,7 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
 
         After an edit that regroups replicated volumes, only the device with their data counts.
         """
-        if (ask.beside or ask.workload.replicate) and self._is_regrouped(slot, ask):
+        if (ask.beside or ask.workload.replication) and self._is_regrouped(slot, ask):
             members = (self.current.get(e) for e, _ in colocation.colocated_replicas(ask, slot))
             if name := self.data.replicated_data_location(ask, slot):
                 return name if any(each and each.node == name for each in members) else None
@@ -309,7 +309,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
                     for name, why in _reasons(fleet, tied.ask, beside[slot]).items()
                 }
                 fleet.blocked[slot] = Unplaced(slot=slot, reasons=reasons)
-        if any(e.replicate and fleet.groups[ask.deployment, e.name].slots for e in services):
+        if any(e.replication and fleet.groups[ask.deployment, e.name].slots for e in services):
             # The service creates a replicated volume, and could not if the job had been elsewhere.
             why = f"the job shares a replicated volume with {names}, which is not on this device"
             for slot in [slot for slot in alone if _is_new(fleet, group, slot)]:
@@ -396,7 +396,7 @@ def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
 
 def _needs_its_data(ask: Ask, node: NodeView) -> bool:
     """Return whether a replica with data on a device must not start elsewhere without it."""
-    is_replicated = any(each.replicate for each in _colocated_workloads(ask))
+    is_replicated = any(each.replication for each in _colocated_workloads(ask))
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     return ask.workload.failover == "none" or is_replicated or is_moved
 
@@ -508,7 +508,7 @@ def _place_at_data(
 
 
 def _with_replicated_remedy(fleet: _Fleet, ask: Ask, waiting: Unplaced, node: NodeView) -> Unplaced:
-    if not any(each.replicate for each in _colocated_workloads(ask)):
+    if not any(each.replication for each in _colocated_workloads(ask)):
         return waiting
     if node.reporting and node.scheduling != "active":
         command = f"edgectl node uncordon {node.name}"

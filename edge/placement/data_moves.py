@@ -41,7 +41,7 @@ def drain_moves_data(
     """Return whether a device is drained, and co-located workloads take their data along."""
     if scheduling != "drained":
         return False
-    if control_labels.drain_leaves_data(labels) and any(each.replicate for each in group):
+    if control_labels.drain_leaves_data(labels) and any(each.replication for each in group):
         return True  # a replicated workload never starts empty
     mode = control_labels.drain_mode(labels)
     is_pinned = any(each.failover == "none" for each in group)
@@ -76,7 +76,7 @@ def without_old_handovers(node: NodeView, term_of: Callable[[Slot], int]) -> Nod
 def replication_settings(deployment: Request, workload: Workload) -> Replicate | None:
     """Return how a workload's volumes are replicated; a `together` group shares the settings."""
     group = colocation.colocated_workloads(deployment, workload)
-    return next((each.replicate for each in group if each.replicate), None)
+    return next((each.replication for each in group if each.replication), None)
 
 
 def replicated_workloads(deployment: Request, workload: Workload) -> tuple[Workload, ...]:

@@ -309,7 +309,7 @@ def _members(ask: Ask, slot: Slot) -> Members:
 
 
 def _replicated_volumes(members: Members) -> set[str]:
-    if not any(workload.replicate for _, workload in members):
+    if not any(workload.replication for _, workload in members):
         return set()
     return {name for _, workload in members for name in volumes.named_volumes(workload)}
 

@@ -78,7 +78,7 @@ class Recovery(Struct, frozen=True, kw_only=True):
 
 def replicated_volumes(deployment: Request, slot: str) -> frozenset[str]:
     """Return the named volumes of a replica's unit; none if the unit is not replicated."""
-    for owner in (each for each in deployment.workloads if each.replicate):
+    for owner in (each for each in deployment.workloads if each.replication):
         unit = data_moves.replicated_workloads(deployment, owner)
         if any(each.name == workload_of(slot) for each in unit):
             return volumes.all_named_volumes(unit)

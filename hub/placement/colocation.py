@@ -39,7 +39,7 @@ def keep_colocated_together(
         staying = [s for s in slots if places[s] == current.get(s)] or slots
         local = [s for s in slots if (deployment_of(s), workload_of(s), places[s]) in present]
         specs = {slot: moves.find_replica_spec(deployments, slot) for slot in (*staying, *local)}
-        replicated = [slot for slot, spec in specs.items() if spec and spec[1].replicate]
+        replicated = [slot for slot, spec in specs.items() if spec and spec[1].replication]
         nodes = Counter(places[slot] for slot in replicated or staying)
         node = max(nodes, key=lambda name: (nodes[name], name))
         result.update(dict.fromkeys(slots, node))

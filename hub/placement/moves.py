@@ -96,7 +96,7 @@ def is_data_sent_to_neighbours(spec: WorkloadSpec, slot: str, node: DeviceStatus
         return False
     group = colocation.colocated_workloads(deployment, workload)
     return data_moves.drain_moves_data(node.scheduling, node.labels, group) or any(
-        each.replicate or (each.prefer and control_labels.has_move_request(each))
+        each.replication or (each.prefer and control_labels.has_move_request(each))
         for each in deployment.workloads
     )
 

@@ -163,7 +163,7 @@ def _runs_beside_update(
     signed = rules.deployment_for_replica(place)
     if not (planned and workload and signed) or planned.term >= place.term:
         return False
-    if workload.replicate:
+    if workload.replication:
         own = volumes.named_volumes(workload)
         return own.isdisjoint(volumes.all_named_volumes(newest.workloads))
     is_renamed = any(workload.name in old for old in strict_predecessors(signed, newest).values())

@@ -55,7 +55,7 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     @property
     def is_replicated(self) -> bool:
         """Return whether the replica's data is replicated, alone or with co-located ones."""
-        return any(each.replicate for each in self.workloads)
+        return any(each.replication for each in self.workloads)
 
     @property
     def placement_request(self) -> Ask:

@@ -65,7 +65,7 @@ class _SiteNeed(Struct, frozen=True):
         workloads = self.deployment.workloads_by_name
         name = self.dependency.workload
         chain = {name, *dependencies.all_dependencies(workloads, name)}
-        settings = (each.replicate for each in workloads.values() if each.name in chain)
+        settings = (each.replication for each in workloads.values() if each.name in chain)
         return DEPENDENCY_WAIT + max((e.failover_after for e in settings if e), default=0.0)
 
 
@@ -172,7 +172,7 @@ class ReadinessExchange:
             return min(previous, status.version - 1) if status.old_running else 0
         # An unchanged container is healthy in the new revision before its restore point is saved.
         is_unchecked = data.checked.get(place.slot, 0) < status.version
-        if workload.replicate and (is_unchecked or place.slot in data.waits):
+        if workload.replication and (is_unchecked or place.slot in data.waits):
             return min(previous, status.version, place.version - 1)
         return status.version
 

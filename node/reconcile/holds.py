@@ -84,7 +84,7 @@ def _start_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
 
 def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
     revisions = (each for each in inputs.revisions if each.name == replica.deployment)
-    is_replicated = any(each.replicate for revision in revisions for each in revision.workloads)
+    is_replicated = any(each.replication for revision in revisions for each in revision.workloads)
     data = inputs.site.data
     may_remount = bool(replica.workload.volumes) and replica.deployment in data.dormant
     return (is_replicated or may_remount) and data.checked.get(replica.slot, 0) < replica.version

@@ -179,6 +179,13 @@ def workload(name: str = "web", **changes: Any) -> model.Workload:
     return _changed(made, changes)
 
 
+def backup(**changes: Any) -> model.Backup:
+    restic = image(reference="docker.io/restic/restic")
+    address = "rest:https://backup.example/shop"
+    settings = model.Backup(repository=address, password_secret="backup-password", image=restic)
+    return _changed(settings, changes)
+
+
 def deployment(name: str = "web", version: int = 1, **changes: Any) -> Deployment:
     """Return a deployment with one workload of its own name."""
     made = Deployment(

@@ -228,7 +228,7 @@ def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
     if not request.is_stop and not any(map(slot_kinds.is_active, changed.values())):
         example = f"`edgectl scale {base.name}/{selected[0].name} 1`"
         request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
-    for name in (each.name for each in changed.values() if each.replicate and each.replicas > 1):
+    for name in (each.name for each in changed.values() if each.replication and each.replicas > 1):
         request.refuse(f"{name} sets `replicate`, which allows only one replica")
     if any(each.every and each.replicas > REPLICAS_PER_SITE_MAX for each in changed.values()):
         request.refuse(f"a site can have at most {REPLICAS_PER_SITE_MAX} replicas of a workload")

@@ -42,7 +42,7 @@ class _Unit(Struct, frozen=True, kw_only=True):
 
     @property
     def is_replicated(self) -> bool:
-        return any(each.replicate for each in self.workloads)
+        return any(each.replication for each in self.workloads)
 
     @property
     def is_held(self) -> bool:

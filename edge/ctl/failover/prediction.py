@@ -161,8 +161,8 @@ def _describe_workload(
         for simulator, slots in placed:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
             can_move, moves = _describe_moves(simulator, slots)
-            if owner and owner.replicate and can_move:
-                moves = _describe_copy(simulator.site, slots[0], owner.replicate.max_lag)
+            if owner and owner.replication and can_move:
+                moves = _describe_copy(simulator.site, slots[0], owner.replication.max_lag)
             on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
             risk = _risk(simulator.site, workload, is_stuck=NO_FAILOVER_MESSAGE in moves)
             yield replace(on_site, text=at + on_site.text, site=simulator.site.name, risk=risk)

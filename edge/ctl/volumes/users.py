@@ -41,7 +41,7 @@ def find_owner(
     if not owners:
         why = f"no workload of {deployment.name} uses it in revision {deployment.version}"
         raise not_found(f"cannot replace {request.title}: {why}")
-    return max(owners, key=lambda each: each.replicate is not None)
+    return max(owners, key=lambda each: each.replication is not None)
 
 
 def _owners(

@@ -100,7 +100,7 @@ def _describe_recovery(
     may_wait: bool,
     was_healthy: bool,
 ) -> Iterator[str]:
-    is_replicated = any(each.replicate for each in deployment.workloads)
+    is_replicated = any(each.replication for each in deployment.workloads)
     if not is_replicated and not failed_update.reported_data(deployment.name, nodes):
         advice = "`edgectl volumes restore --replace` goes back to a backup"
         yield f"only replicated volumes have restore points; {advice}, and sets later writes aside"

@@ -38,7 +38,7 @@ class PromotionTracker(MoveTracker, kw_only=True):
             moving={owner.slot, *(row.slot for row in replicas if row.workload not in jobs)},
             jobs=[owner.slot] if owner.workload in jobs else [],
             owner=owner.slot,
-            is_replicated=any(each.replicate for each in unit),
+            is_replicated=any(each.replication for each in unit),
         )
 
     def ignore_reports(self, replicas: Iterable[ReplicaRow]) -> None:

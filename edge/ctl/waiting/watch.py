@@ -142,7 +142,7 @@ class _RevisionWatch:
         return rollout_text.timeout_lines(view, self._logged)
 
     def _warn_of_lagging_copies(self) -> None:
-        if self.deployment.version > 1 and any(e.replicate for e in self.deployment.workloads):
+        if self.deployment.version > 1 and any(e.replication for e in self.deployment.workloads):
             from edge.ctl.volumes import failed_update
 
             # The plan has already warned that a site of one device has no copy.

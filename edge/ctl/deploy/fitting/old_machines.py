@@ -49,7 +49,7 @@ def downgrade_workloads(request: DeployRequest, fleet: Fleet) -> StepResult:
     if has_built or not request.is_compose:  # no downgrade gets a built image to an old device
         return request, ()
     # An old device could start a replicated workload empty, and no step removes newer settings.
-    is_replicated = any(each.replicate for each in request.workloads)
+    is_replicated = any(each.replication for each in request.workloads)
     if is_replicated or _required_schema(request)[0] > downgrade.COMPOSE_SCHEMA:
         return request, ()
     workloads, losses = downgrade.downgrade_workloads(request.workloads)

@@ -142,7 +142,7 @@ def _add_replication(
     fleet: Fleet, plan: DeployPlan, inputs: ImpactInput, newly_approved: Iterable[str] = ()
 ) -> DeployPlan:
     approved = replication_plan.approved_devices(fleet.ledger, inputs.after).union(newly_approved)
-    is_replicated = any(each.replicate for each in inputs.after.workloads)
+    is_replicated = any(each.replication for each in inputs.after.workloads)
     networks = fleet.snapshot.documents("network/").newest(SiteNetwork) if is_replicated else {}
     return replication_plan.add_replication(plan, inputs, approved, networks)
 

@@ -23,7 +23,7 @@ def add_wifi_warning(
     movable = {
         each.name
         for each in deployment.workloads
-        if each.failover == "available" and not (each.replicate or slot_kinds.is_per_device(each))
+        if each.failover == "available" and not (each.replication or slot_kinds.is_per_device(each))
     }
     hosts = {node for slot, node in places.items() if workload_of(slot) in movable}
     rows = (row for row in nodes if row.name in hosts)

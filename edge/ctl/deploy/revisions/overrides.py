@@ -80,7 +80,7 @@ def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[
         copy = without_overrides(workload)
         source = by_name.get(workload.name)
         saved = control_labels.read_settings(source, SCALED_LABEL) if source else None
-        if source and saved and saved.every == copy.every and not (copy.scale or copy.replicate):
+        if source and saved and saved.every == copy.every and not (copy.scale or copy.replication):
             copy = scale_workload(copy, start_workload(source).replicas or 1)
         should_stop = is_stopped(source) if source else is_all_stopped
         result.append(stop_workload(copy) if should_stop else copy)

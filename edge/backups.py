@@ -1,0 +1,35 @@
+"""Finds a unit's backup settings, and describes the helper container that runs restic."""
+
+from collections.abc import Iterable
+
+from edge import secret_values, substitution
+from edge.model import Workload
+from edge.model.workloads import BACKUP_REPOSITORY_VARIABLE
+from edge.substitution import LabelledDevice
+
+
+def find_owner(unit: Iterable[Workload]) -> Workload | None:
+    """Return the workload whose ``backup`` table covers a unit's volumes."""
+    return next((each for each in unit if each.backup), None)
+
+
+def helper_on_device(owner: Workload, device: LabelledDevice) -> Workload:
+    """Return `Workload.backup_helper` with a device's values and the names of its secrets."""
+    helper = owner.backup_helper
+    assert helper is not None  # noqa: S101 - an invariant
+    helper = substitution.workload_on_device(helper, device)
+    return secret_values.resolve_secrets(helper, device.site, device.name)
+
+
+def repository_on_device(owner: Workload, device: LabelledDevice) -> str:
+    """Return the address of the repository that a device uses."""
+    return helper_on_device(owner, device).env[BACKUP_REPOSITORY_VARIABLE]
+
+
+def missing_placeholder(owner: Workload, device: LabelledDevice) -> str:
+    """Return the key of a placeholder in ``backup`` that has no text on a device, or ""."""
+    helper = owner.backup_helper
+    if helper is None:
+        return ""
+    known = substitution.device_values(helper, device)
+    return next((key for key in helper.values if key not in known), "")
