@@ -34,6 +34,8 @@ RECOVERY = "recovery"
 
 ``promote`` has the values of a `Promotion`. With ``restore``, there is no copy to promote.
 """
+RESTORE = "restore"
+"""The replica waits for a backup. The code is ``running``, or ``blocked`` after a failure."""
 UNVERIFIED = "unverified"
 """No process has started and become healthy with the replica's present settings.
 

@@ -8,6 +8,7 @@ from edge import model
 from edge.documents.base import Document, Id, SecretNames, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
+from edge.model.backup_status import REPORTED_BACKUPS_MAX, BackupStatus, RestorePermit
 from edge.model.handovers import REPORTED_HANDOVERS_MAX, Handover, ReleasedJob
 from edge.model.replication import REPORTED_TAILS_MAX, DataStatus, TailStatus
 from edge.model.value import INFORMATIONAL
@@ -96,6 +97,9 @@ class Report(Document, frozen=True, tag="report"):
     released_jobs: Annotated[
         tuple[ReleasedJob, ...], Meta(max_length=REPORTED_HANDOVERS_MAX), INFORMATIONAL
     ] = ()
+    backups: Annotated[
+        tuple[BackupStatus, ...], Meta(max_length=REPORTED_BACKUPS_MAX), INFORMATIONAL
+    ] = ()
     missing_rollbacks: Annotated[
         tuple[Name, ...], Meta(max_length=REPORTED_DOCUMENTS_MAX), Since(10)
     ] = ()
@@ -167,6 +171,8 @@ class Assignment(Document, frozen=True, tag="assignment"):
     """
     upgrade: Annotated[UpgradePermit | None, Since(11)] = None
     """Set only while the device's wave of an upgrade is open and the device has not finished."""
+    restores: Annotated[tuple[RestorePermit, ...], Meta(max_length=1024), Since(13)] = ()
+    """Set only until the device reports the data, so that it can roll back to an older release."""
 
     @property
     def stream(self) -> str:

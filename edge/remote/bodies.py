@@ -133,9 +133,9 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
 class VolumeVersion(Value, frozen=True):
     """One version of a unit's volumes on a device."""
 
-    kind: Literal["copy", "point", "volumes"]
+    kind: Literal["copy", "point", "volumes", "backup"]
     id: Short = ""
-    """A restore point's ID, or a copy's `ListedVolume.group`."""
+    """A restore point's or backup's ID, or a copy's `ListedVolume.group`."""
     volumes: Annotated[dict[Name, Name], Meta(max_length=MAX_UNIT_VOLUMES)] = msgspec.field(
         default_factory=dict
     )
@@ -231,12 +231,31 @@ class ListedPoint(msgspec.Struct, frozen=True, kw_only=True):
     """Why the point was deleted early, or "" if it exists."""
 
 
+class ListedBackup(msgspec.Struct, frozen=True, kw_only=True):
+    """A complete snapshot in a unit's repository."""
+
+    id: Short
+    """The snapshot's ID in restic."""
+    deployment: Name
+    volumes: tuple[Name, ...]
+    counter: Counter = 0
+    taken_at: float = 0.0
+    """By the clock of the device that made it."""
+    revision: Counter = 0
+    size: Counter = 0
+    """The size of all its volumes, in bytes."""
+    is_other_history: bool = False
+    """Whether it is from before the last empty start, restore or fork of the data."""
+
+
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
     """The volumes of a device that the operator has permission to see."""
 
     volumes: tuple[ListedVolume, ...] = ()
     points: tuple[ListedPoint, ...] = ()
     """The oldest comes first."""
+    backups: tuple[ListedBackup, ...] = ()
+    """The snapshots that the device saw when it last opened each repository."""
     now: float = 0.0
     """The device's wall clock, to which the times above are relative; 0 from release 0.3.0."""
 

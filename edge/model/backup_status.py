@@ -1,0 +1,58 @@
+"""What devices report about their backups, and what the hub sends to a replacement."""
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from edge.model.value import Value
+from edge.names import Counter, Name, Seconds, Short, Text
+from edge.replication_fields import MAX_UNIT_VOLUMES
+
+REPORTED_BACKUPS_MAX = 256
+VolumeNames = Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)]
+
+
+class BackupRecord(Value, frozen=True):
+    """A complete snapshot that a device has stored in a repository, or has restored from it."""
+
+    repository: Short
+    """The repository's own ID."""
+    address: Short
+    """A hash of the repository's address."""
+    snapshot: Short
+    counter: Counter
+    """Orders the snapshots of a repository, because clocks may be wrong."""
+    volumes: VolumeNames
+    history: Short = ""
+    taken_at: Seconds = 0.0
+    """In Unix time by the device's clock."""
+
+
+class BackupStatus(Value, frozen=True):
+    """The backups of some volumes that are stored as one unit, as their device reports them."""
+
+    slot: Short
+    """The replica whose workload has the `backup` table."""
+    volumes: VolumeNames
+    last: BackupRecord | None = None
+    problem: Text = ""
+    """Why the last backup, pruning or check failed, with a remedy; "" if all succeeded."""
+    code: Short = ""
+    """A stable identifier of the problem."""
+    other_history: Short = ""
+    """The ID of a snapshot with earlier data that the unit did not find when it started empty."""
+
+
+class RestorePermit(Value, frozen=True):
+    """The hub's statement that no device in the fleet has a unit's volumes.
+
+    Only with it does a device restore them or create them empty. It is part of the assignment, so
+    it cannot arrive later than the replicas.
+    """
+
+    slot: Short
+    """The replica whose workload has the `backup` table."""
+    term: Counter
+    """That replica's takeover counter. The permit ends when the replica changes device."""
+    record: BackupRecord | None = None
+    """The newest backup of any of the volumes; None if no device has reported one."""
