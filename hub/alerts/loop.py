@@ -272,6 +272,7 @@ def _event_fields(alert: Alert, state: HubState) -> EventFields:
 def _restarts(state: HubState) -> Mapping[str, int]:
     return {
         restart_key(status.slot, latest.report.node): status.restarts
-        for latest in state.reports.values()
+        for device, latest in state.reports.items()
+        if not state.ledger.is_revoked(device)
         for status in latest.report.replicas
     }

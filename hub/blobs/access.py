@@ -109,7 +109,8 @@ def upgrade_paths(state: HubState, deployment: Deployment) -> list[tuple[str, st
         return []
     running = Counter(
         replica.version
-        for latest in state.reports.values()
+        for device, latest in state.reports.items()
+        if not state.ledger.is_revoked(device)
         for replica in latest.report.replicas
         if replica.deployment == deployment.name and replica.version != deployment.version
     )

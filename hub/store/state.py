@@ -6,6 +6,7 @@ acceptance, so a modified byte is never trusted. A document that fails is listed
 its sequence numbers are not reused.
 """
 
+import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
@@ -419,7 +420,11 @@ def _replay(state: HubState, stored: DocumentRow) -> None:
 
 
 def _replay_report(state: HubState, row: DeviceReportRow) -> None:
-    verdict = judge(row.envelope, state.ledger, None)
+    """Load a revoked device's last report too: it records which data the device had."""
+    ledger = state.ledger
+    if ledger.is_revoked(row.device):
+        ledger = dataclasses.replace(ledger, gone=frozenset(), closed=frozenset())
+    verdict = judge(row.envelope, ledger, None)
     if isinstance(verdict, Accepted) and isinstance(verdict.document, Report):
         state.instances[row.device] = row.instances
         state.add_document(verdict)

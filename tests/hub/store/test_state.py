@@ -119,14 +119,18 @@ def test_unreadable_facts_are_unknown() -> None:
     assert restored(*enrolled(N1), reports=(corrupted,)).reports[N1.id].facts is None
 
 
-def test_report_of_a_revoked_device_is_not_loaded() -> None:
+def test_last_report_of_a_revoked_or_replaced_device_is_loaded() -> None:
     before = restored(*enrolled(N1))
     report = builders.report(N1)
     before.cache.put(report, builders.digest(report), signed(report))
     before.add_device_report(report, NOW, None)
     row = before.device_report_row(N1.id)
     gone = signed(builders.revocation(devices=(N1.id,)))
-    assert restored(*enrolled(N1), gone, reports=(row,)).reports == {}
+    token = signed(builders.voucher("v2", replaces="n1"))
+    for later in ((), (token, builders.successor(Device("spare"), "n1", "v2"))):
+        loaded = restored(*enrolled(N1), gone, *later, reports=(row,))
+        assert loaded.reports[N1.id].report == report
+        assert loaded.ledger.is_revoked(N1.id)
     assert before.device_report_row("d-other") is None
 
 
