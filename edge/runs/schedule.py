@@ -80,7 +80,7 @@ def schedule_validation_error(run: Run) -> str:
         return f"the schedule {run.at!r} is never due: that date does not exist"
     if not windows.is_zone(run.zone):
         return f"unknown time zone {run.zone!r}; write one such as Europe/Berlin"
-    interval = _shortest_interval(schedule)
+    interval = shortest_interval(schedule)
     if run.spread >= interval:
         return f"spread ({run.spread:g} s) must be shorter than the run interval ({interval:g} s)"
     return ""
@@ -106,7 +106,7 @@ def format_local_time(moment: float, zone: str) -> str:
     return datetime.fromtimestamp(moment, known).strftime("%Y-%m-%d %H:%M")
 
 
-def _shortest_interval(schedule: crontab.Crontab) -> float:
+def shortest_interval(schedule: crontab.Crontab) -> float:
     """Return the shortest gap between two scheduled times of day, in seconds."""
     times = schedule.times
     gaps = [two - one for one, two in pairwise(times)]

@@ -1,0 +1,47 @@
+"""The ways in which a backup or a restore fails, each with its remedy."""
+
+from msgspec import Struct
+
+from edge.errors import EdgeError
+from edge.text_utils import to_single_line
+
+CAUSE_LENGTH_MAX = 400
+REMEDIES = {
+    "local": "",  # the cause has the remedy
+    "unreachable": "check the server, and the address and login in the backup table",
+    "missing": "check the address and the server; if the repository is lost, use a new path",
+    "half-initialised": "if its folder has no snapshots, remove that folder on the server",
+    "wrong-password": "set the repository's password; if another fleet uses it, use a new path",
+    "shared": "give each its own path",
+    "full": "free space on the server",
+    "denied": "check the login, and that the repository is writable",
+    "locked": "a stale lock is removed after 30 minutes",
+    "partial": "check the device's disk",
+    "damaged": "run restic check --read-data on the repository, and follow its advice",
+    "append-only": 'set keep = "all", and prune on the server',
+    "failed": "check the server's log, its free space, and that the repository is writable",
+}
+
+
+class BackupProblem(Struct, frozen=True):
+    """A failure as it is stored and reported."""
+
+    code: str
+    text: str
+
+
+class BackupError(EdgeError):
+    """An operation on a repository has failed. ``code`` is a key of `REMEDIES`."""
+
+    def __init__(self, code: str, cause: str) -> None:
+        parts = (to_single_line(cause, CAUSE_LENGTH_MAX), REMEDIES[code])
+        super().__init__("; ".join(filter(None, parts)))
+        self.code = code
+
+    def as_problem(self, action: str) -> BackupProblem:
+        return BackupProblem(self.code, f"cannot {action}: {self}")
+
+
+def shared_repository(other_source: str) -> BackupError:
+    cause = f"the repository has backups of another fleet, deployment or site ({other_source})"
+    return BackupError("shared", cause)

@@ -1,0 +1,256 @@
+"""Backs up and restores a device's units on request, and tracks their schedules and problems.
+
+Its coroutines await only the `ResticHost`, so the simulator can run them without an event loop.
+"""
+
+import hashlib
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
+
+from msgspec import Struct
+
+from edge import backups
+from edge.errors import RuntimeFailure
+from edge.model.backup_status import REPORTED_BACKUPS_MAX, BackupRecord, BackupStatus
+from edge.placement import slot_kinds
+from node.backup import restore_choice, timing
+from node.backup.failures import BackupError, BackupProblem
+from node.backup.repository import LocalCopy, UnitRepository
+from node.backup.restic import ResticHost
+from node.backup.restore_choice import RestoreChoice, StartEmpty, WaitForBackup
+from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing
+from node.backup.state import BackupStore, BackupTarget
+from node.desired.agent import Agent
+from node.device.state_files import StateFolder
+from node.lazy_service import OptionalService
+
+HASH_LENGTH = 16
+CLOCK_POLL_INTERVAL = 300.0
+"""The longest wait, because the wall clock may be corrected meanwhile."""
+
+
+class _Delay(Struct, frozen=True, kw_only=True):
+    """Postpones a first upload or a retry, unless the settings or secrets change."""
+
+    settings: object
+    until: float
+    failures: int = 0
+
+
+class BackupManager(OptionalService):
+    """The caller runs at most one operation for each unit at a time, and may cancel it."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        host: ResticHost,
+        folder: StateFolder,
+        clock: Callable[[], float],
+        on_change: Callable[[], None],
+    ) -> None:
+        """``clock`` returns the seconds since boot, and ``on_change`` requests a status report."""
+        self._agent = agent
+        self._host = host
+        self._store = BackupStore(folder)
+        self._clock = clock
+        self._on_change = on_change
+        self._targets: tuple[BackupTarget, ...] = ()
+        self._delays: dict[str, _Delay] = {}
+        self._retrying: dict[str, BackupProblem] = {}
+        """Replica ID → the error that its restic is retrying."""
+        self._unmaintained: dict[str, RepositoryListing] = {}
+
+    def keep_only(self, targets: Iterable[BackupTarget]) -> None:
+        """Set the units whose original is on this device, or that wait for a restore here."""
+        ordered = tuple(sorted(targets, key=lambda each: each.slot))
+        if ordered == self._targets:
+            return
+        self._targets = ordered
+        slots = {each.slot for each in ordered}
+        self._delays = {k: v for k, v in self._delays.items() if k in slots}
+        revisions = (*self._agent.ledger.deployments.values(), *self._agent.revisions.values())
+        self._store.keep_deployments({each.name for each in revisions})
+        self._host.keep_caches({e.name for e in revisions if backups.find_owner(e.workloads)})
+        self._on_change()
+
+    def statuses(self) -> tuple[BackupStatus, ...]:
+        return tuple(map(self._status, self._targets[:REPORTED_BACKUPS_MAX]))
+
+    def known_snapshots(self) -> Iterator[tuple[str, BackupSnapshot, bool]]:
+        """Yield each snapshot last seen, with its deployment and whether its history is another."""
+        for target in self._targets:
+            state = self._store.get(target)
+            record = state.last or state.expected
+            for snapshot in self._store.load_listing(target):
+                is_other = record is None or snapshot.tags.history != record.history
+                yield target.deployment, snapshot, is_other
+
+    def seconds_until_due(self, target: BackupTarget, history: str) -> float:
+        """Return 0 if an upload is due, or else when to ask again."""
+        state = self._store.get(target)
+        source = self._source(target)
+        delay = self._current_delay(target)
+        has_backup = (
+            state.last is not None
+            and (state.history, state.last.address) == (history, self._address(target))
+            and {*target.volumes} <= {*state.last.volumes}
+        )
+        if has_backup and not state.problem:
+            now = self._agent.device.clock()
+            wait = timing.seconds_until_scheduled(target.backup, source, state.uploaded_at, now)
+            return min(wait, CLOCK_POLL_INTERVAL)
+        if delay is None:
+            until = self._clock() + timing.first_delay(target.backup, source)
+            delay = _Delay(settings=self._settings(target), until=until)
+            self._delays[target.slot] = delay
+        return min(max(0.0, delay.until - self._clock()), CLOCK_POLL_INTERVAL)
+
+    def record_failure(self, target: BackupTarget, text: str) -> None:
+        """Report that the local copy could not be made, and delay the next attempt."""
+        self._fail_upload(target, BackupError("local", text), self._settings(target))
+
+    async def remove_helpers(self) -> None:
+        await self._host.remove_helpers()
+
+    async def upload(self, target: BackupTarget, copy: LocalCopy) -> bool:
+        """Return whether a snapshot was stored. A failure is reported, and delays the next try."""
+        settings = self._settings(target)
+        taken_at = float(int(self._agent.device.earliest_time()))  # restic takes whole seconds
+        try:
+            async with self._open(target) as repository:
+                self._unmaintained[target.slot] = await repository.upload(copy, taken_at)
+        except BackupError as error:
+            self._fail_upload(target, error, settings)
+            return False
+        self._delays.pop(target.slot, None)
+        return True
+
+    async def maintain(self, target: BackupTarget) -> None:
+        """After a successful upload, check and prune the repository. This needs no local copy."""
+        listing = self._unmaintained.pop(target.slot, None)
+        if listing is None:
+            return
+        action = "verify the backups"
+        problem = None
+        try:
+            async with self._open(target) as repository:
+                await repository.check(listing)
+                action = "remove old backups"
+                await repository.remove_expired(listing)
+        except BackupError as error:
+            problem = error.as_problem(action)
+        self._update(target, maintenance_problem=problem)
+
+    async def find_restore(
+        self, target: BackupTarget, record: BackupRecord | None
+    ) -> RestoreChoice:
+        """Decide how a unit starts. Call it only if no device has the unit's volumes."""
+        repository_id = ""
+        try:
+            async with self._open(target) as repository:
+                repository_id = await repository.restic.read_id()
+                listing = await repository.read_listing(repository_id)
+            source = repository.source
+            choice = restore_choice.choose_snapshot(listing, source, target.volumes, record)
+        except BackupError as error:
+            address = self._address(target)
+            was_opened = bool(repository_id) or address == self._store.get(target).opened_address
+            choice = restore_choice.choose_after_error(error, record, was_opened=was_opened)
+        changes: dict[str, object] = {"expected": record, "history": ""}
+        if repository_id:
+            changes["opened_address"] = repository.address
+        if isinstance(choice, WaitForBackup):
+            changes["problem"] = BackupProblem(choice.code, choice.reason)
+        elif isinstance(choice, StartEmpty):
+            changes |= {"problem": None, "has_started_empty": True}
+        self._update(target, **changes)
+        return choice
+
+    async def restore(self, target: BackupTarget, snapshot_id: str, folder: str) -> BackupSnapshot:
+        """Make an existing folder equal to the copy that was uploaded, or raise `RuntimeFailure`.
+
+        The caller must sync the folder to disk before it relies on it.
+        """
+        try:
+            async with self._open(target) as repository:
+                return await repository.restore(snapshot_id, folder)
+        except BackupError as error:
+            problem = error.as_problem(f"restore backup {snapshot_id[:SHORT_ID_LENGTH]}")
+            text = problem.text
+            if error.code == "damaged":
+                text += f"; {restore_choice.OLDER_BACKUP_ADVICE}"
+                now = self._agent.device.clock()
+                self._update(target, maintenance_problem=problem, damaged_at=now)
+            raise RuntimeFailure(text) from error
+
+    @asynccontextmanager
+    async def _open(self, target: BackupTarget) -> AsyncIterator[UnitRepository]:
+        def report_retry(error: BackupError | None) -> None:
+            if error is None:
+                self._retrying.pop(target.slot, None)
+            else:
+                self._retrying[target.slot] = error.as_problem("use the repository")
+            self._on_change()
+
+        device = self._agent.device_status()
+        if key := backups.missing_placeholder(target.workload, device):
+            cause = f"@{{{key}}} in the backup table has no value on {device.name}"
+            raise BackupError("local", f"{cause}; add that value or label")
+        helper = backups.helper_on_device(target.workload, device)
+        try:
+            async with self._host.open(target.slot, helper, report_retry) as restic:
+                yield UnitRepository(
+                    restic=restic,
+                    store=self._store,
+                    target=target,
+                    address=self._address(target),
+                    source=self._source(target),
+                    device=self._agent.ledger.me[-HASH_LENGTH:],
+                    clock=self._agent.device.clock,
+                )
+        finally:
+            report_retry(None)
+
+    def _status(self, target: BackupTarget) -> BackupStatus:
+        state = self._store.get(target)
+        problem = self._retrying.get(target.slot) or state.problem or state.maintenance_problem
+        return BackupStatus(
+            slot=target.slot,
+            volumes=target.volumes,
+            last=state.last,
+            problem=problem.text if problem else "",
+            code=problem.code if problem else "",
+            other_history=state.other_history,
+        )
+
+    def _fail_upload(self, target: BackupTarget, error: BackupError, settings: object) -> None:
+        delay = self._current_delay(target)
+        count = delay.failures + 1 if delay else 1
+        until = self._clock() + timing.retry_delay(target.backup, count)
+        self._delays[target.slot] = _Delay(settings=settings, until=until, failures=count)
+        self._update(target, problem=error.as_problem("back up"))
+
+    def _update(self, target: BackupTarget, **changes: object) -> None:
+        self._store.update(target, **changes)
+        self._on_change()
+
+    def _current_delay(self, target: BackupTarget) -> _Delay | None:
+        delay = self._delays.get(target.slot)
+        return delay if delay and delay.settings == self._settings(target) else None
+
+    def _settings(self, target: BackupTarget) -> object:
+        return target.backup, self._address(target), self._agent.device.secret_versions()
+
+    def _address(self, target: BackupTarget) -> str:
+        address = backups.repository_on_device(target.workload, self._agent.device_status())
+        return hashlib.sha256(address.rstrip("/").encode()).hexdigest()[:HASH_LENGTH]
+
+    def _source(self, target: BackupTarget) -> str:
+        """Return `SnapshotTags.source`. Two fleets may have one name, but not one root key."""
+        ledger = self._agent.ledger
+        source = f"{ledger.fleet}-{ledger.anchor[-SHORT_ID_LENGTH:]}/{target.deployment}"
+        if not target.workload.every:
+            return source
+        device = self._agent.device_status()
+        is_per_site = target.workload.every == slot_kinds.ONE_REPLICA_PER_SITE
+        return f"{source}/{device.site if is_per_site else device.name}"

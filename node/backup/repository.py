@@ -1,0 +1,204 @@
+"""The steps of an upload, a restore and the maintenance of one unit's repository."""
+
+from collections.abc import Callable
+
+from msgspec import Struct
+
+from edge.model.backup_status import BackupRecord
+from edge.units import HOUR
+from node.backup import failures, retention
+from node.backup.failures import BackupError
+from node.backup.restic import Restic, UploadRequest
+from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing, SnapshotTags
+from node.backup.state import BackupState, BackupStore, BackupTarget
+
+CHECK_INTERVAL = 164 * HOUR  # a little under a week, so that every seventh nightly run has one
+CHECK_PARTS = 52
+"""Each check downloads one part, so all data is read once a year."""
+FULL_CHECK_INTERVAL = 20 * HOUR
+PRUNE_INTERVAL = 20 * HOUR
+LOCK_GRACE = 2 * HOUR
+"""A power cut leaves a lock for 30 minutes. Pruning can wait that long without a problem."""
+
+
+class LocalCopy(Struct, frozen=True, kw_only=True):
+    """A complete copy of a unit's volumes, which must not change during the upload."""
+
+    folder: str
+    history: str
+    revision: int
+
+
+class UnitRepository(Struct, frozen=True, kw_only=True):
+    """A unit's repository while restic is available. Methods raise `BackupError`."""
+
+    restic: Restic
+    store: BackupStore
+    target: BackupTarget
+    address: str
+    """A hash of the address."""
+    source: str
+    device: str
+    clock: Callable[[], float]
+
+    @property
+    def state(self) -> BackupState:
+        return self.store.get(self.target)
+
+    async def read_listing(self, repository_id: str = "") -> RepositoryListing:
+        listing = await self.restic.list_snapshots(repository_id or await self.restic.read_id())
+        self.store.save_listing(self.target, listing.snapshots)
+        return listing
+
+    async def upload(self, copy: LocalCopy, taken_at: float) -> RepositoryListing:
+        """Store a snapshot, and return the listing with it."""
+        listing = await self.read_listing(await self._open_or_initialise())
+        own = listing.from_source(self.source)
+        if not own and (other := listing.other_source(self.source)):
+            raise failures.shared_repository(other)
+        size = await self.restic.measure(copy.folder)
+        self._record_attempt(own, copy.history)
+        tags = SnapshotTags(
+            source=self.source,
+            history=retention.choose_history(own, copy.history, self.state.branch),
+            counter=self.state.attempted,
+            device=self.device,
+            volumes=self.target.volumes,
+            revision=copy.revision,
+            files=size.files,
+            size=size.size,
+            empty=size.is_empty,
+        )
+        host = retention.choose_host(own, tags, taken_at)
+        # Inodes and times prove nothing about the files of another disk or history.
+        same_disk = (
+            e for e in own if (e.tags.device, e.tags.history) == (tags.device, tags.history)
+        )
+        parents = [each.id for each in same_disk if each.is_complete]
+        request = UploadRequest(
+            folder=copy.folder,
+            tags=tags,
+            host=host,
+            taken_at=taken_at,
+            parent=parents[-1] if parents else "",
+        )
+        snapshot_id = await self.restic.upload(request)
+        snapshot = BackupSnapshot(id=snapshot_id, taken_at=taken_at, host=host, tags=tags)
+        self.store.update(
+            self.target,
+            last=self._as_record(listing, snapshot),
+            history=copy.history,
+            uploaded_at=self.clock(),
+            problem=None,
+        )
+        snapshots = (*listing.snapshots, snapshot)
+        self.store.save_listing(self.target, snapshots)
+        return RepositoryListing(id=listing.id, snapshots=snapshots, damaged=listing.damaged)
+
+    async def restore(self, snapshot_id: str, folder: str) -> BackupSnapshot:
+        listing = await self.read_listing()
+        matches = [e for e in listing.snapshots if e.is_complete and e.id.startswith(snapshot_id)]
+        if len(matches) != 1:
+            raise BackupError("damaged", "the snapshot is missing, partial or unreadable")
+        (snapshot,) = matches
+        await self.restic.restore(snapshot, folder)
+        last = self.state.last
+        if last is None and snapshot.tags.source == self.source:
+            last = self._as_record(listing, snapshot)
+        self.store.update(
+            self.target,
+            last=last,
+            attempted=self._highest_counter(listing.from_source(self.source)),
+            history="",
+            has_started_empty=False,
+            other_history="",
+            problem=None,
+        )
+        return snapshot
+
+    async def check(self, listing: RepositoryListing) -> None:
+        """Raise if the repository is shared or damaged. A failed check is repeated each time."""
+        if other := listing.other_source(self.source):
+            raise failures.shared_repository(other)
+        if listing.damaged:
+            short_id = listing.damaged[0][:SHORT_ID_LENGTH]
+            raise BackupError("damaged", f"snapshot {short_id} is damaged")
+        if self.state.damaged_at is not None:
+            if not self._is_due(self.state.damaged_at, FULL_CHECK_INTERVAL):
+                raise BackupError("damaged", "a restore found damaged data, which is checked daily")
+            self.store.update(self.target, damaged_at=self.clock())
+            await self.restic.check(1, 1)
+            self.store.update(self.target, damaged_at=None)
+        if self._is_due(self.state.checked_at, CHECK_INTERVAL):
+            await self.restic.check(self.state.checks % CHECK_PARTS + 1, CHECK_PARTS)
+            self.store.update(self.target, checked_at=self.clock(), checks=self.state.checks + 1)
+
+    async def remove_expired(self, listing: RepositoryListing) -> None:
+        expired = retention.expired_snapshots(listing.from_source(self.source), self.target.backup)
+        if not expired:
+            return
+        try:
+            await self.restic.forget(expired)
+            remaining = (each for each in listing.snapshots if each.id not in expired)
+            self.store.save_listing(self.target, remaining)
+            if self._is_due(self.state.pruned_at, PRUNE_INTERVAL):
+                await self.restic.prune()
+                self.store.update(self.target, pruned_at=self.clock())
+        except BackupError as error:
+            if error.code == "locked" and self.state.locked_at is None:
+                self.store.update(self.target, locked_at=self.clock())
+            if error.code != "locked" or self._is_due(self.state.locked_at, LOCK_GRACE):
+                raise
+        else:
+            self.store.update(self.target, locked_at=None)
+
+    async def _open_or_initialise(self) -> str:
+        """A repository that has disappeared is not replaced: its disk may only be unmounted."""
+        try:
+            return await self.restic.read_id()
+        except BackupError as error:
+            record = self.state.last or self.state.expected
+            if error.code != "missing" or (record and record.address == self.address):
+                raise
+        await self.restic.initialise()
+        return await self.restic.read_id()  # fails if another device has initialised it too
+
+    def _record_attempt(self, own: list[BackupSnapshot], history: str) -> None:
+        """Reserve a counter, and note any snapshot with data that this device never had or lost."""
+        state = self.state
+        counter = self._highest_counter(own) + 1
+        other = state.other_history if any(e.id == state.other_history for e in own) else ""
+        has_started_empty = state.has_started_empty and state.history in {"", history}
+        if has_started_empty:
+            usable = (e for e in own if e.has_data and e.has_any_volume(self.target.volumes))
+            missed = [each.id for each in usable if each.tags.base_history != history]
+            other = missed[-1] if missed else other
+        forgotten = retention.find_forgotten_upload(own, self.device, state.attempted)
+        if forgotten and state.attempted:  # otherwise only the state file may have been lost
+            other = forgotten.id
+        self.store.update(
+            self.target,
+            attempted=counter,
+            branch=counter if forgotten else state.branch,
+            has_started_empty=has_started_empty,
+            other_history=other,
+        )
+
+    def _highest_counter(self, own: list[BackupSnapshot]) -> int:
+        state = self.state
+        expected = state.expected.counter if state.expected else 0
+        return max(state.attempted, expected, *(each.tags.counter for each in own))
+
+    def _as_record(self, listing: RepositoryListing, snapshot: BackupSnapshot) -> BackupRecord:
+        return BackupRecord(
+            repository=listing.id,
+            address=self.address,
+            snapshot=snapshot.id,
+            counter=snapshot.tags.counter,
+            volumes=snapshot.tags.volumes,
+            history=snapshot.tags.history,
+            taken_at=snapshot.taken_at,
+        )
+
+    def _is_due(self, last_at: float | None, interval: float) -> bool:
+        return last_at is None or abs(self.clock() - last_at) >= interval

@@ -1,0 +1,71 @@
+"""Decides how a unit starts when no device has its volumes."""
+
+from collections.abc import Collection
+
+from msgspec import Struct
+
+from edge.model.backup_status import BackupRecord
+from node.backup.failures import BackupError
+from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing
+
+OLDER_BACKUP_ADVICE = "`edgectl volumes` lists the backups that you can promote instead"
+
+
+class Restore(Struct, frozen=True):
+    """The unit starts from this snapshot."""
+
+    snapshot: BackupSnapshot
+
+
+class WaitForBackup(Struct, frozen=True):
+    """The unit must not start yet; the caller asks again later."""
+
+    reason: str
+    code: str
+
+
+class StartEmpty(Struct, frozen=True):
+    """No backup of the unit is known."""
+
+
+RestoreChoice = Restore | WaitForBackup | StartEmpty
+
+
+def choose_after_error(
+    error: BackupError, record: BackupRecord | None, *, was_opened: bool
+) -> RestoreChoice:
+    """A new site opens without its server, but only once restic has really asked it."""
+    if record is None and not was_opened and error.code != "local":
+        return StartEmpty()
+    return WaitForBackup(f"cannot look for its backup: {error}", error.code)
+
+
+def choose_snapshot(
+    listing: RepositoryListing, source: str, volumes: Collection[str], record: BackupRecord | None
+) -> RestoreChoice:
+    """Choose the newest complete snapshot, unless a newer one is known or suspected."""
+    usable = [e for e in listing.from_source(source) if e.is_complete and e.has_any_volume(volumes)]
+    if record is None:
+        if listing.damaged:
+            return _wait_for(listing.damaged[0], "damaged")
+        return Restore(usable[-1]) if usable else StartEmpty()
+    if listing.id != record.repository:  # `restic copy` changes the IDs, and keeps the tags
+        usable = [each for each in usable if each.tags.history == record.history]
+    if current := [each for each in usable if _is_current(each, record)]:
+        return Restore(current[-1])
+    return _wait_for(
+        record.snapshot, "damaged" if record.snapshot in listing.damaged else "missing"
+    )
+
+
+def _is_current(snapshot: BackupSnapshot, record: BackupRecord) -> bool:
+    """The two sides of a split may have used the same counter."""
+    tags = snapshot.tags
+    is_recorded = (tags.counter, tags.history) == (record.counter, record.history)
+    return is_recorded or tags.counter > record.counter
+
+
+def _wait_for(snapshot_id: str, code: str) -> WaitForBackup:
+    problem = f"backup {snapshot_id[:SHORT_ID_LENGTH]} is {code}"
+    advice = f"check the repository and its address; {OLDER_BACKUP_ADVICE}"
+    return WaitForBackup(f"{problem}; {advice}", code)

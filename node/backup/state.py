@@ -1,0 +1,120 @@
+"""What a device remembers about its backups."""
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.errors import StoreError
+from edge.model import Workload
+from edge.model.backup_status import BackupRecord
+from edge.model.workloads import Backup
+from edge.names import deployment_of
+from edge.units import MIB
+from node.backup import snapshots
+from node.backup.failures import BackupProblem
+from node.backup.snapshots import BackupSnapshot
+from node.device.state_files import StateFile, StateFolder
+
+LISTED_SNAPSHOTS_MAX = 1000
+"""For each unit; enough for a month of hourly backups."""
+
+
+class BackupTarget(Struct, frozen=True, kw_only=True):
+    """A unit that has a ``backup`` table."""
+
+    slot: str
+    """The replica whose workload has the table."""
+    workload: Workload
+    """That workload. The placeholders in the table are not filled in."""
+    volumes: tuple[str, ...]
+    """The unit's named volumes."""
+
+    @property
+    def deployment(self) -> str:
+        return deployment_of(self.slot)
+
+    @property
+    def backup(self) -> Backup:
+        assert self.workload.backup is not None  # noqa: S101 - an invariant
+        return self.workload.backup
+
+
+class BackupState(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The state of one unit. Times are by the wall clock."""
+
+    volumes: tuple[str, ...] = ()
+    last: BackupRecord | None = None
+    expected: BackupRecord | None = None
+    """The hub's record, if the unit had no data here."""
+    history: str = ""
+    """The history of the last upload that succeeded; "" after a restore or an empty start."""
+    uploaded_at: float = 0.0
+    attempted: int = 0
+    """The highest counter that this device has used. It is saved before the upload."""
+    branch: int = 0
+    """The counter at which the device noticed that its disk had gone back in time."""
+    opened_address: str = ""
+    """The address at which a search for a backup has found a repository."""
+    has_started_empty: bool = False
+    other_history: str = ""
+    """As in `BackupStatus`."""
+    checked_at: float | None = None
+    checks: int = 0
+    """How many checks have succeeded, which selects the next part of the data."""
+    damaged_at: float | None = None
+    """When a restore or the full check after it last found damage, which later snapshots share."""
+    pruned_at: float | None = None
+    locked_at: float | None = None
+    """Since when a lock has prevented pruning."""
+    problem: BackupProblem | None = None
+    maintenance_problem: BackupProblem | None = None
+
+
+STATES_FILE = StateFile("backups.json", dict[str, BackupState], on_damage="set-aside")
+LISTINGS_FILE = StateFile(
+    "backup-snapshots.json", dict[str, list[BackupSnapshot]], on_damage="ignore", max_bytes=16 * MIB
+)
+
+
+class BackupStore:
+    """Keeps the states by replica ID. On a full disk, they last until the daemon exits."""
+
+    def __init__(self, folder: StateFolder) -> None:
+        self._folder = folder
+        self._states = folder.load(STATES_FILE) or {}
+
+    def get(self, target: BackupTarget) -> BackupState:
+        return self._states.get(self._find_slot(target), BackupState())
+
+    def update(self, target: BackupTarget, **changes: object) -> None:
+        self._states[target.slot] = replace(self.get(target), volumes=target.volumes, **changes)
+        with suppress(StoreError):
+            self._folder.save_if_changed(STATES_FILE, self._states)
+
+    def load_listing(self, target: BackupTarget) -> list[BackupSnapshot]:
+        """Listings are large and rarely needed, so they are not kept in memory."""
+        return (self._folder.load(LISTINGS_FILE) or {}).get(self._find_slot(target), [])
+
+    def save_listing(self, target: BackupTarget, listed: Iterable[BackupSnapshot]) -> None:
+        usable = snapshots.oldest_first(each for each in listed if each.is_complete)
+        stored = self._folder.load(LISTINGS_FILE) or {}
+        listings = {slot: each for slot, each in stored.items() if slot in self._states}
+        listings[target.slot] = usable[-LISTED_SNAPSHOTS_MAX:]
+        if listings != stored:
+            with suppress(StoreError):
+                self._folder.save(LISTINGS_FILE, listings)
+
+    def keep_deployments(self, deployments: Collection[str]) -> None:
+        self._states = {k: v for k, v in self._states.items() if deployment_of(k) in deployments}
+
+    def _find_slot(self, target: BackupTarget) -> str:
+        """Find a unit's newest state by its volumes too, because renames change replica IDs."""
+        related = [
+            (state.attempted, slot == target.slot, slot)
+            for slot, state in self._states.items()
+            if deployment_of(slot) == target.deployment
+            and (slot == target.slot or not {*state.volumes}.isdisjoint(target.volumes))
+        ]
+        return max(related)[-1] if related else target.slot
