@@ -1,6 +1,6 @@
 """Finds a unit's backup settings, and describes the helper container that runs restic."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from edge import secret_values, substitution
 from edge.model import Workload
@@ -11,6 +11,14 @@ from edge.substitution import LabelledDevice
 def find_owner(unit: Iterable[Workload]) -> Workload | None:
     """Return the workload whose ``backup`` table covers a unit's volumes."""
     return next((each for each in unit if each.backup), None)
+
+
+def with_helpers(workloads: Iterable[Workload]) -> Iterator[Workload]:
+    """Yield each workload, followed by its backup helper if it has one."""
+    for workload in workloads:
+        yield workload
+        if helper := workload.backup_helper:
+            yield helper
 
 
 def helper_on_device(owner: Workload, device: LabelledDevice) -> Workload:

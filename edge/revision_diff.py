@@ -184,6 +184,14 @@ def format_max_unavailable(value: Limit) -> str:
     return str(value.count)
 
 
+def format_retention(seconds: float) -> str:
+    """Format ``backup.keep``."""
+    if not seconds:
+        return "all"
+    days, rest = divmod(seconds, units.DAY)
+    return units.format_exact_duration(seconds) if rest else f"{days:.0f}d"
+
+
 def _format_share(share: int) -> str:
     return f"{units.format_number(share * 100 / WHOLE)}%"
 
@@ -260,7 +268,7 @@ def _format_value(path: str, value: object) -> str:
     """Format a value in manifest syntax, "" if it is not set."""
     if value is None or value in ((), ""):
         return '""' if value == "" and path.partition(".")[0] in KEY_VALUE_MANIFEST_TABLES else ""
-    if path.startswith(FILES_PATH_PREFIX):
+    if path.removeprefix("backup.").startswith(FILES_PATH_PREFIX):
         return _file(str(value))
     formatter = FORMATTERS_BY_PATH.get(path) or FORMATTERS_BY_TYPE.get(type(value))
     if formatter is not None:
@@ -321,5 +329,6 @@ FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
     "resources.cpus": _unless_zero(units.format_number),
     "run.timeout": lambda seconds: _exact("none" if seconds == NO_TIMEOUT else seconds),
     "scale.cpu": "{}%".format,
+    "backup.keep": format_retention,
     **dict.fromkeys(DURATION_FIELD_PATHS, units.format_exact_duration),
 }

@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Mapping
 from typing import Literal
 
+from msgspec.structs import replace
+
 from edge import conditions, secret_files, secret_values
 from edge.conditions import HasConditions
 from edge.documents import Deployment
@@ -84,7 +86,7 @@ def deadline(deployment: Deployment | None) -> float:
 def services_with_secrets(deployment: Deployment) -> dict[str, Workload]:
     """Return the workloads that rotation affects, by name. A job reads its secrets at each run."""
     workloads = (secret_files.without_seeds(each) for each in deployment.workloads if each.secrets)
-    return {each.name: each for each in workloads if each.secrets and not each.run}
+    return {e.name: replace(e, backup=None) for e in workloads if e.secrets and not e.run}
 
 
 def recreates_container(workload: Workload) -> bool:

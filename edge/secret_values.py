@@ -37,7 +37,7 @@ def secret_of(name: str) -> str:
 
 def declared_per(workloads: Iterable[Workload], secret: str) -> str:
     """Return the ``per`` of a secret, given by its short name; "" if it is fleet-wide."""
-    return next((e.secrets_per[secret] for e in workloads if secret in e.secrets_per), "")
+    return next(filter(None, (each.all_secrets.get(secret) for each in workloads)), "")
 
 
 def value_on_device(secret: str, per: str, site: str, node: str) -> str:
@@ -48,11 +48,11 @@ def value_on_device(secret: str, per: str, site: str, node: str) -> str:
 def needed_values(
     deployment: str, workloads: Iterable[Workload], site: str, node: str
 ) -> frozenset[str]:
-    """Return the full names of the values that a device needs to run these workloads."""
+    """Return the full names of the values that a device needs for these workloads."""
     return frozenset(
-        value_on_device(f"{deployment}/{name}", workload.secrets_per.get(name, ""), site, node)
+        value_on_device(f"{deployment}/{name}", per, site, node)
         for workload in workloads
-        for name in workload.secrets
+        for name, per in workload.all_secrets.items()
     )
 
 
@@ -62,15 +62,15 @@ def workloads_by_secret(
     """Map (a secret's full name, ``per``) to the workloads that use it."""
     users: dict[tuple[str, str], list[Workload]] = {}
     for workload in workloads:
-        for name in workload.secrets:
-            key = (f"{deployment}/{name}", workload.secrets_per.get(name, ""))
+        for name, per in workload.all_secrets.items():
+            key = (f"{deployment}/{name}", per)
             users.setdefault(key, []).append(workload)
     return users
 
 
 def fleet_wide_values(deployment: str, workloads: Iterable[Workload]) -> set[str]:
     """Return the full names of the workloads' secrets that have no ``per``."""
-    names = (name for each in workloads for name in each.secrets if name not in each.secrets_per)
+    names = (name for each in workloads for name, per in each.all_secrets.items() if not per)
     return {f"{deployment}/{name}" for name in names}
 
 

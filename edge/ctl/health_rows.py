@@ -153,7 +153,8 @@ def _missing_secrets(holders: SecretEligibility) -> tuple[str, ...]:
     missing = []
     for deployment in ledger.deployments.values():
         needed = secret_values.fleet_wide_values(deployment.name, deployment.workloads)
-        for name in {name for workload in deployment.workloads for name in workload.secrets_per}:
+        used = {entry for each in deployment.workloads for entry in each.all_secrets.items()}
+        for name in (name for name, per in used if per):
             needed.update(holders.recipients_by_value(deployment, name))
         missing += [e for e in needed if not sealed.newest_in_scope(ledger, e, deployment.scope)]
     return tuple(sorted(missing))

@@ -77,7 +77,7 @@ def _awaits_secret(rows: FleetRows, row: ReplicaRow) -> bool:
     known = deployment.workloads_by_name
     names = {row.workload, *dependencies.all_dependencies(known, row.workload)}
     names.update(e.name for e in colocation.colocated_workloads(deployment, known[row.workload]))
-    return any(each.secrets for each in deployment.workloads if each.name in names)
+    return any(each.all_secrets for each in deployment.workloads if each.name in names)
 
 
 def _possible_devices(rows: FleetRows, row: ReplicaRow) -> list[str]:

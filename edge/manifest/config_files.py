@@ -4,7 +4,7 @@ A device replaces each placeholder with a value or with its own label. `parse` s
 manifest; the caller supplies the files through `with_files`.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -13,6 +13,7 @@ from edge import names, substitution
 from edge.manifest import converters, kernel, mounts, scalars, values
 from edge.manifest.drafts import Draft, FileDraft, Manifest
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
+from edge.manifest.values import TemplateT
 from edge.model import FILE_MAX, FILES_MAX, ValueTable
 from edge.names import FACT_PREFIX
 
@@ -72,16 +73,29 @@ def with_files(manifest: Manifest, read: FileReader) -> Manifest:
 
 
 def _with_files(draft: Draft, read: FileReader, tables: Mapping[str, ValueTable]) -> Draft:
-    if not draft.files:
-        return draft
-    contents = {each.target: _read_text(each, read) for each in draft.files}
-    place = draft.files[0].place
+    template = _load_files(draft.template, draft.files, read, tables)
+    if draft.backup and template.backup:
+        backup = _load_files(template.backup, draft.backup.files, read, tables)
+        template = msgspec.structs.replace(template, backup=backup)
+    return replace(draft, template=template)
+
+
+def _load_files(
+    template: TemplateT,
+    files: Sequence[FileDraft],
+    read: FileReader,
+    tables: Mapping[str, ValueTable],
+) -> TemplateT:
+    if not files:
+        return template
+    contents = {each.target: _read_text(each, read) for each in files}
+    place = files[0].place
     if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
         problem = f"cannot include {size} bytes of files in one workload"
         raise place.error(f"{problem}: the limit is {FILES_MAX}; put the files into an image")
-    label_keys = tuple(sorted({*draft.template.values, *placeholder_labels(contents, place)}))
-    template = msgspec.structs.replace(draft.template, files=contents, values=label_keys)
-    return values.with_values(replace(draft, template=template), tables, place)
+    label_keys = tuple(sorted({*template.values, *placeholder_labels(contents, place)}))
+    template = msgspec.structs.replace(template, files=contents, values=label_keys)
+    return values.with_value_tables(template, tables, place)
 
 
 def _read_text(file: FileDraft, read: FileReader) -> str:

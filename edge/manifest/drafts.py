@@ -15,7 +15,7 @@ import msgspec
 from edge.errors import ManifestError
 from edge.manifest.fields import Place
 from edge.manifest.swarm import SwarmPlacement
-from edge.model import Image, PlatformImage, ValueTable, Workload
+from edge.model import Backup, Image, PlatformImage, ValueTable, Workload
 from edge.names import DeploymentName
 from edge.rollout.shapes import WHOLE, Rollout
 
@@ -75,6 +75,16 @@ class Build:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BackupDraft:
+    """The image and files of a ``backup`` table, as written. The fields are as in `Draft`."""
+
+    image: str
+    files: tuple[FileDraft, ...] = ()
+    via_hub: bool = False
+    line: int = field(default=0, compare=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
     """One workload of a manifest, before its image is resolved to a digest.
 
@@ -110,6 +120,13 @@ class Draft:
     """The result of an earlier build that ``images.lock`` pins, for each architecture."""
     via_hub: bool = False
     """Whether devices get the workload's registry images from the hub."""
+    backup: BackupDraft | None = None
+
+    @property
+    def image_names(self) -> tuple[str, ...]:
+        """Return the names of the workload's images, as written."""
+        names = (self.image, self.disk, self.backup.image if self.backup else "")
+        return tuple(filter(None, names))
 
     @property
     def name(self) -> str:
@@ -188,8 +205,7 @@ class Manifest:
 
 def images(manifest: Manifest) -> tuple[str, ...]:
     """Return the distinct image names in the manifest, sorted."""
-    names = {name for each in manifest.workloads for name in (each.image, each.disk)}
-    return tuple(sorted(names - {""}))
+    return tuple(sorted({name for each in manifest.workloads for name in each.image_names}))
 
 
 def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, ...]:
@@ -199,7 +215,7 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
     `ManifestError` for an image that is missing from it.
     """
     for draft in manifest.workloads:
-        for name in filter(None, (draft.image, draft.disk)):
+        for name in draft.image_names:
             if name not in images:
                 problem = f'cannot run "{name}": nobody resolved it to a digest'
                 raise image_error(manifest, name, problem)
@@ -208,11 +224,19 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
             draft.template,
             image=images[draft.image],
             disk=images.get(draft.disk),
+            backup=_resolve_backup(draft, images),
             # A check without a command needs the image's configuration, which edgectl reads later.
             health=None if "command" in draft.image_health_keys else draft.template.health,
         )
         for draft in manifest.workloads
     )
+
+
+def _resolve_backup(draft: Draft, images: Mapping[str, Image]) -> Backup | None:
+    settings = draft.template.backup
+    if settings is None or draft.backup is None:
+        return settings
+    return msgspec.structs.replace(settings, image=images[draft.backup.image])
 
 
 def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
@@ -221,13 +245,17 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
     This gives registry errors such as "no such image" a line number.
     """
     for draft in manifest.workloads:
-        if image not in {draft.image, draft.disk}:
+        if image not in draft.image_names:
             continue
         key = "build" if draft.build else "image"
         line = draft.line
         if image == draft.disk:
             key = "disk"
             line = draft.disk_line
+        elif draft.backup and image != draft.image:
+            key = "backup.image"
+            line = draft.backup.line
+            problem += "; `backup` needs an image with restic, which its key `image` chooses"
         elif draft.disk:
             key = "qemu"
             problem += f"; build it with `edgectl image qemu {image.partition('@')[0]}`"

@@ -24,7 +24,7 @@ Converter = Callable[[object], T]
 
 MAX_COLLECTION_ENTRIES = 256  # the longest list or table of `edge.model.Workload`
 MAX_ERRORS_SHOWN = 10
-TEMPLATE_KEYS = frozenset({"env", "files", "hostname"})
+TEMPLATE_KEYS = frozenset({"env", "files", "hostname", "repository"})
 PLACEHOLDER_ADVICE = (
     "placeholders work only in `env` and `files`, so write a workload or deployment for each"
     " variant, and select its devices with `sites` or `require`"

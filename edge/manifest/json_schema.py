@@ -25,7 +25,7 @@ image build deploy_keys deploy_key_uploads via_hub disk qemu command entrypoint 
 working_folder init stop_signal stop_after sysctls ulimits telemetry needs log resources security
 health busy run hours replicas every require prefer sites failover rejoin lease takers network
 ports publish serves aliases networks network_from internal calls accepts logs_from logs_to reach
-load_balancing hostname hosts volumes replicate tmpfs shm_size devices files seeds mounts
+load_balancing hostname hosts volumes replicate backup tmpfs shm_size devices files seeds mounts
 permissions timezone reload secrets collect alerts stale_after
 """
 """The order in which editors list a workload's keys. Any other key comes after these."""

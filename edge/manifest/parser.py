@@ -13,6 +13,7 @@ import tomli
 from edge import text_utils
 from edge.errors import ManifestError
 from edge.manifest import (
+    backups,
     converters,
     fields,
     metrics,
@@ -45,6 +46,7 @@ TOP_LEVEL_KEYS = {
     "values": "",
     "every": "write it in each workload",
     "replicate": "write it in a workload; with `together` it covers all of them",
+    "backup": "write [workload.NAME.backup]; with `together` it covers all workloads",
     "version": "revisions are numbered automatically; remove this key",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
 }
@@ -114,6 +116,9 @@ def _read_manifest(root: TomlTable) -> Manifest:
     _check_shared_disks(drafts, place, is_together=is_together)
     templates = [draft.template for draft in drafts]
     replication.check_replication(templates, root, is_together=is_together)
+    backups.check_repositories(templates, place, is_together=is_together)
+    if is_together:
+        drafts = backups.share_replication(drafts)
     return Manifest(
         name=DeploymentName(name),
         workloads=tuple(drafts),

@@ -77,7 +77,7 @@ def _process(workload: Workload) -> list[str]:
         warnings.append("runs without an init process, so its image must provide one")
     if workload.user.partition(":")[0] in ROOT_USERS:
         warnings.append("runs as root in the container, overriding the image's user")
-    if workload.secrets and workload.takers > DEFAULT_STANDBY_DEVICES:
+    if workload.all_secrets and workload.takers > DEFAULT_STANDBY_DEVICES:
         standbys = f"{workload.takers} standby devices"
         warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBY_DEVICES})")
     return warnings

@@ -44,7 +44,7 @@ def read_replicate(table: TomlTable) -> Replicate | None:
         raise inner.error("max_lag", f'{problem}: write max_lag = "{example}"')
     return Replicate(
         every=every,
-        copies=inner.read("copies", scalars.int_parser(1, MAX_COPIES), default.copies),
+        copies=inner.read("copies", scalars.int_parser(0, MAX_COPIES), default.copies),
         failover_after=inner.read_seconds(
             "failover_after", FAILOVER_AFTER_RANGE, default.failover_after
         ),
@@ -53,8 +53,8 @@ def read_replicate(table: TomlTable) -> Replicate | None:
 
 
 def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_together: bool) -> None:
-    """Raise `ManifestError` if a workload sets ``replicate`` but cannot be replicated."""
-    for owner in (each for each in workloads if each.replicate):
+    """Raise `ManifestError` if a workload cannot have its ``replicate`` or ``backup``."""
+    for owner in (each for each in workloads if each.replication):
         jobs = (each for each in workloads if volumes.services_sharing_volume((owner,), each))
         unit = workloads if is_together else (owner, *jobs)
         errors = (
@@ -67,70 +67,79 @@ def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_toge
             raise errors[0]
 
 
+def _key_and_verb(owner: Workload) -> tuple[str, str]:
+    return ("replicate", "replicate") if owner.replicate else ("backup", "back up")
+
+
 def _workload_kind_errors(
     owner: Workload, unit: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
+    key, verb = _key_and_verb(owner)
     at = top.at("workload", owner.name)
     for machine in (each for each in unit if each.disk):
-        problem = f"cannot replicate the virtual machine {machine.name}"
-        advice = "remove `replicate`" if machine is owner else "move it to another deployment"
-        yield at.at("replicate").error(f"{problem}: {advice}")
+        problem = f"cannot {verb} the virtual machine {machine.name}"
+        advice = f"remove `{key}`" if machine is owner else "move it to another deployment"
+        yield at.at(key).error(f"{problem}: {advice}")
     if all(each.run for each in unit):
-        advice = "write `replicate` in a service that mounts the same volume"
-        yield at.at("replicate").error(f"cannot replicate a job or function on its own: {advice}")
-    if slot_kinds.is_per_device(owner):
-        problem = "cannot replicate a workload that runs on every matching device"
-        yield at.at("every").error(f'{problem}: write every = "site", or remove `replicate`')
+        advice = f"write `{key}` in a service that mounts the same volume"
+        yield at.at(key).error(f"cannot {verb} a job or function on its own: {advice}")
+    if slot_kinds.is_per_device(owner) and owner.replicate and owner.replicate.copies:
+        problem = f"cannot {verb} a workload that runs on every matching device"
+        advice = 'write every = "site", or replicate = { copies = 0 } for restore points only'
+        yield at.at("every").error(f"{problem}: {advice}")
     if owner.scale or owner.replicas > 1:
-        problem = "cannot replicate more than one replica, because each has its own data"
-        yield at.at("replicas").error(f"{problem}: write replicas = 1, or remove `replicate`")
+        problem = f"cannot {verb} more than one replica, because each has its own data"
+        yield at.at("replicas").error(f"{problem}: write replicas = 1, or remove `{key}`")
 
 
 def _volume_errors(
     owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
+    key, verb = _key_and_verb(owner)
     for member in unit:
         for index, mount in enumerate(member.volumes):
             if mount.source.startswith("/") and not mount.read_only:
-                problem = f"cannot replicate the host folder {mount.source}"
+                problem = f"cannot {verb} the host folder {mount.source}"
                 advice = (
                     f'use a named volume, as in "data:{mount.target}", or make it read-only:'
                     f' "{mount.source}:{mount.target}:ro"'
                 )
                 at = top.at("workload", member.name, "volumes", index)
                 yield at.error(f"{problem}: {advice}")
-    at = top.at("workload", owner.name, "replicate")
+    at = top.at("workload", owner.name, key)
     if not any(map(volumes.writable_mount_sources, unit)):
-        advice = 'write volumes = ["data:/path/in/container"], or remove `replicate`'
-        yield at.error(f"cannot replicate without a writable named volume: {advice}")
+        advice = f'write volumes = ["data:/path/in/container"], or remove `{key}`'
+        yield at.error(f"cannot {verb} without a writable named volume: {advice}")
     mounted = volumes.all_named_volumes(unit)
     for other in (each for each in workloads if each.run is None and each not in unit):
         if shared := mounted & volumes.named_volumes(other):
-            problem = f"cannot replicate volume {min(shared)}, which {other.name} also mounts"
+            problem = f"cannot {verb} volume {min(shared)}, which {other.name} also mounts"
             yield at.error(f"{problem}: write together = true at the top")
 
 
 def _settings_errors(
     owner: Workload, unit: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
+    key, _ = _key_and_verb(owner)
     copies = owner.replicate.copies if owner.replicate else 0
     for member in unit:
         at = top.at("workload", member.name)
-        if member.replicate not in {None, owner.replicate}:
+        if owner.replicate and member.replicate not in {None, owner.replicate}:
             problem = f"cannot have other `replicate` settings than {owner.name}"
             why = "because their volumes are replicated as one unit"
             yield at.at("replicate").error(f"{problem}, {why}: keep it in only one of them")
-        if member.order == "start-first" and (member.replicate or member.volumes):
-            problem = f"cannot run an old and a new replica of {member.name} on replicated volumes"
+        if member.order == "start-first" and (member.replication or member.volumes):
+            problem = f"cannot run an old and a new replica of {member.name} with `{key}`"
             yield at.at("order").error(f"{problem}: remove `order`")
-        if member.secrets and member.takers < copies:
+        if member.all_secrets and member.takers < copies:
             problem = f"cannot keep more copies ({copies}) than standby devices get the secrets"
             yield at.at("takers").error(f"{problem} ({member.takers}): write takers = {copies}")
 
 
 def _rollout_errors(owner: Workload, root: TomlTable) -> Iterator[ManifestError]:
     settings = root.content.get("rollout")
-    problem = f"cannot run an old and a new replica of {owner.name} on its replicated volumes"
+    setting, _ = _key_and_verb(owner)
+    problem = f"cannot run an old and a new replica of {owner.name} with `{setting}`"
     for key, value, remedy in (
         ("strategy", "blue-green", "rolling"),
         ("order", "start-first", "auto"),

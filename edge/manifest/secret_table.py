@@ -46,13 +46,13 @@ def _read_per(entry: object, place: Place) -> SecretSplit:
 
 
 def _usage_problem(name: str, per: str, workloads: list[Workload]) -> str:
-    users = [each for each in workloads if name in each.secrets]
+    users = [each for each in workloads if name in each.all_secrets]
     if not users:
-        similar = closest_match(name, sorted({e for each in workloads for e in each.secrets}))
+        similar = closest_match(name, sorted({e for each in workloads for e in each.all_secrets}))
         advice = f"did you mean {similar}?" if similar else "add it to a workload's `secrets`"
         return f"cannot declare a secret that no workload uses: {advice}"
     for workload in users:
-        if secret_files.is_seed_target(workload.secrets[name]):
+        if name in workload.secrets and secret_files.is_seed_target(workload.secrets[name]):
             return "cannot use `per` for a file of a volume's seed: mount the secret as a file"
         if per == "node" and not slot_kinds.is_per_device(workload):
             problem = f'cannot use per = "node": {workload.name} can move to another device'
@@ -61,5 +61,11 @@ def _usage_problem(name: str, per: str, workloads: list[Workload]) -> str:
 
 
 def _with_per(draft: Draft, declared: dict[str, SecretSplit]) -> Draft:
-    used = {name: declared[name] for name in sorted(draft.template.secrets) if name in declared}
-    return replace(draft, template=structs.replace(draft.template, secrets_per=used))
+    def used_by(workload: Workload) -> dict[str, SecretSplit]:
+        return {name: declared[name] for name in sorted(workload.secrets) if name in declared}
+
+    template = structs.replace(draft.template, secrets_per=used_by(draft.template))
+    if template.backup and (helper := template.backup_helper):
+        backup = structs.replace(template.backup, secrets_per=used_by(helper))
+        template = structs.replace(template, backup=backup)
+    return replace(draft, template=template)

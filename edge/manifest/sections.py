@@ -219,7 +219,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
         advice = f"write `{triggers[0]}` or `{triggers[1]}`"
         raise inner.error(triggers[1], f"cannot have two triggers for one job; {advice}")
     job = Run(
-        at=inner.read("at", _parse_cron, ""),
+        at=inner.read("at", parse_cron, ""),
         zone=inner.read("zone", rollout.parse_time_zone, default.zone),
         spread=inner.read_seconds("spread", (0.0, DAY)),
         late=inner.read_seconds("late", (0.0, MAX_JOB_START_DELAY), default.late),
@@ -289,7 +289,7 @@ def read_operating_hours(table: TomlTable) -> Hours | None:
         if key not in inner:
             raise inner.place.error(f"cannot use `hours` without `{key}`: write {key} = {example}")
     opening_hours = Hours(
-        opens=inner.read("opens", _parse_cron, ""),
+        opens=inner.read("opens", parse_cron, ""),
         lasts=inner.read_seconds("lasts", rollout.WINDOW_DURATION_RANGE),
         zone=inner.read("zone", rollout.parse_time_zone, "UTC"),
     )
@@ -324,7 +324,7 @@ def _topic(value: object) -> str:
     return text
 
 
-def _parse_cron(value: object) -> str:
+def parse_cron(value: object) -> str:
     """Return a cron expression in its numeric form."""
     text = cron.to_numeric(value)
     if crontab.read(text).is_never:

@@ -7,12 +7,14 @@ from edge.manifest.declarations import (
     NAME,
     SIZE,
     TEXT,
+    Disclosure,
     Field,
     Schema,
     choice,
     integer,
     list_of,
     map_of,
+    shown,
     table_of,
 )
 from edge.model.folders import MAX_USER_ID
@@ -22,6 +24,10 @@ LIMIT: Schema = {"type": "integer", "minimum": -1}
 CPUS: Schema = {"type": "number", "minimum": sections.CPUS_MIN, "maximum": sections.CPUS_MAX}
 ANY_PROBE = [{"required": [probe]} for probe in sections.PROBE_KINDS]
 IMAGE_PROBE = {"required": ["from_image"], "not": {"anyOf": ANY_PROBE}}
+IMAGE_DISCLOSURE: Disclosure = {
+    **shown("reference digest tag on_hub"),
+    "platforms": shown("architecture manifest image_id"),
+}
 
 SECRET_SOURCES = {
     "file": Field(TEXT, "The file with the secret, relative to the manifest."),
@@ -66,8 +72,8 @@ LOG = {
 REPLICATE = {
     "every": Field(DURATION, 'The interval between syncs. Default: "1m".', bundle="value"),
     "copies": Field(
-        integer(1, MAX_COPIES),
-        "The number of devices that keep a copy. Default: 1.",
+        integer(0, MAX_COPIES),
+        "The number of other devices that keep a copy; 0 keeps only restore points. Default: 1.",
         bundle="value",
     ),
     "failover_after": Field(
@@ -78,6 +84,28 @@ REPLICATE = {
         "The oldest copy that starts by itself. Default: 10 times `every`.",
         bundle="value",
     ),
+}
+BACKUP = {
+    "repository": Field(TEXT, 'The restic repository: "rest:https://backup.example/@{site}/shop".'),
+    "password_secret": Field(NAME, "The secret that encrypts the repository.", bundle="value"),
+    "at": Field(TEXT, 'A cron schedule. Default: "0 2 * * *".', bundle="value"),
+    "zone": Field(TEXT, 'The time zone of the schedule. Default: "UTC".', bundle="value"),
+    "keep": Field(
+        {**DURATION, "pattern": f"^all$|{DURATION['pattern']}"},
+        'How long backups are kept, or "all" for an append-only server. Default: "30d".',
+        bundle="value",
+    ),
+    "env": Field(map_of(TEXT), "Environment variables for restic.", bundle="keys"),
+    "secrets": Field(map_of(TEXT), 'Secrets for restic, as name = "$VARIABLE".', bundle="keys"),
+    "files": Field(map_of(TEXT), "Files for restic, such as a CA certificate.", bundle="keys"),
+    "calls": Field(
+        list_of(TEXT), 'The server, if it is a workload: "office/backups".', bundle="value"
+    ),
+    "image": Field(TEXT, "An image with restic 0.18 or later.", bundle=IMAGE_DISCLOSURE),
+    "via_hub": Field(BOOLEAN, "Send that image through the hub. Default: as for the workload."),
+    "values": Field(bundle="value"),
+    "value_tables": Field(bundle="keys"),
+    "secrets_per": Field(bundle={"*": "value"}),
 }
 RESOURCES = {
     "memory": Field(SIZE, 'The memory limit and reservation, such as "256MiB".', bundle="value"),

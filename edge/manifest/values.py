@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 import msgspec
 
-from edge import names, substitution
+from edge import backups, names, substitution
 from edge.errors import ManifestError
 from edge.manifest import converters, scalars
 from edge.manifest.drafts import Draft, Manifest
@@ -16,13 +17,15 @@ from edge.manifest.fields import (
     convert_or_raise_at,
     expect_table,
 )
-from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, ValueTable, Workload
+from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, Backup, ValueTable, Workload
 from edge.substitution import NODE_LABEL, SITE_LABEL
 from edge.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
 SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"
 COMMAND_ADVICE = "placeholders work only in `env` and `files`, so pass the value in a variable"
+TEMPLATE_PATHS = {("env",), ("hostname",), ("backup", "env"), ("backup", "repository")}
+TemplateT = TypeVar("TemplateT", Workload, Backup)
 Overrides = dict[str, dict[str, str]]
 """Key → name of a site or device → text."""
 
@@ -78,19 +81,29 @@ def _parse_value(value: object) -> str:
 
 def with_values(draft: Draft, values: Mapping[str, ValueTable], place: Place) -> Draft:
     """Return a workload with the values that its placeholders use; errors point to ``place``."""
-    keys = draft.template.values
+    template = with_value_tables(draft.template, values, place)
+    if template.backup:
+        backup = with_value_tables(template.backup, values, place)
+        template = msgspec.structs.replace(template, backup=backup)
+    return replace(draft, template=template)
+
+
+def with_value_tables(
+    template: TemplateT, values: Mapping[str, ValueTable], place: Place
+) -> TemplateT:
+    keys = template.values
     if len(keys) > PLACEHOLDERS_MAX:
         problem = f"cannot use {len(keys)} different placeholders in one workload"
         raise place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
     used = {key: values[key] for key in keys if key in values}
     if not used:
-        return draft
-    template = msgspec.structs.replace(draft.template, value_tables=used)
+        return template
+    template = msgspec.structs.replace(template, value_tables=used)
     _check_substituted_sizes(template, place)
-    return replace(draft, template=template)
+    return template
 
 
-def _check_substituted_sizes(workload: Workload, place: Place) -> None:
+def _check_substituted_sizes(workload: Workload | Backup, place: Place) -> None:
     """Raise if the longest values would take a variable or a file beyond its limit."""
     longest = {
         key: max(map(len, (table.default or "", *table.site.values(), *table.node.values())))
@@ -113,7 +126,8 @@ def _check_substituted_sizes(workload: Workload, place: Place) -> None:
 
 def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Iterator[str]:
     """Warn of unused keys, because a mistyped override silently leaves the default in effect."""
-    used = sorted({key for draft in drafts for key in draft.template.values})
+    templates = backups.with_helpers(draft.template for draft in drafts)
+    used = sorted({key for template in templates for key in template.values})
     if unused := [key for key in keys if key not in used]:
         near = closest_match(unused[0], used)
         advice = f"write @{{{unused[0]}}} in `env` or `files`"
@@ -124,7 +138,7 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
 
 def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
     """Yield the key of each placeholder that no device replaces, with a warning at its place."""
-    if place.path[:1] == ("workload",) and place.path[2:] in {("env",), ("hostname",)}:
+    if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
         return
     if isinstance(value, dict):
         for name, item in value.items():

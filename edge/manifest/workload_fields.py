@@ -4,6 +4,7 @@ The parser reads the fields in this order, and reports the first error.
 """
 
 from edge.manifest import (
+    backups,
     config_files,
     converters,
     deploy_keys,
@@ -27,7 +28,6 @@ from edge.manifest.declarations import (
     TEXT,
     TEXT_OR_INTEGER,
     VOLUME,
-    Disclosure,
     Field,
     Schema,
     choice,
@@ -47,10 +47,6 @@ NETWORK_CHOICES = ("bridge", "host", "none")
 ORDER_CHOICES = ("start-first", "stop-first")
 TIMEZONE_CHOICES = ("local",)
 LABELS: Schema = {"anyOf": [map_of(TEXT), list_of(TEXT)]}
-IMAGE_DISCLOSURE: Disclosure = {
-    **shown("reference digest tag on_hub"),
-    "platforms": shown("architecture manifest image_id"),
-}
 
 WORKLOAD_FIELDS = {
     "name": Field(read=lambda table: table.name, bundle="value"),
@@ -208,6 +204,12 @@ WORKLOAD_FIELDS = {
         "Keep copies of the volumes on other devices of the site.",
         read=replication.read_replicate,
         bundle=disclosures(subtables.REPLICATE),
+    ),
+    "backup": Field(
+        table_of(subtables.BACKUP, required=backups.REQUIRED_KEYS),
+        "Back up the volumes with restic, and restore them on a replacement device.",
+        read=backups.read_backup,
+        bundle=disclosures(subtables.BACKUP),
     ),
     "deploy_keys": Field(
         list_of(TEXT),
@@ -421,7 +423,7 @@ WORKLOAD_FIELDS = {
     "image": Field(
         TEXT,
         'The image, with its registry: "docker.io/library/nginx:1.28".',
-        bundle=IMAGE_DISCLOSURE,
+        bundle=subtables.IMAGE_DISCLOSURE,
     ),
     "build": Field(
         {"anyOf": [TEXT, table_of(subtables.BUILD)]},
@@ -431,7 +433,7 @@ WORKLOAD_FIELDS = {
     "disk": Field(
         TEXT,
         "The boot disk image of a virtual machine. Use it instead of `image`.",
-        bundle=IMAGE_DISCLOSURE,
+        bundle=subtables.IMAGE_DISCLOSURE,
     ),
     "qemu": Field(TEXT, "The QEMU image that runs a virtual machine."),
     "files": Field(

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from edge.manifest import (
+    backups,
     builds,
     config_files,
     local_mounts,
@@ -109,6 +110,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         seeds=seeds.read_seeds(table),
         build=builds.read_build(table),
         via_hub=builds.read_via_hub(table),
+        backup=backups.read_draft(table),
         line=table.place.at("qemu" if disk else "build" if "build" in table else "image").line,
         has_default_failover="failover" not in table,
         image_health_keys=sections.read_image_health_keys(table),
@@ -147,7 +149,7 @@ def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
 
 def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
     """Raise if a device could obtain a secret by matching a label that it reports itself."""
-    if not workload.secrets:
+    if not workload.all_secrets:
         return
     for key, labels in (("every", [workload.every]), ("require", workload.require)):
         for label in labels:

@@ -578,8 +578,35 @@ class Workload(Value, frozen=True):
         )
 
     @property
+    def all_secrets(self) -> dict[str, str]:
+        """Return the ``per``, or "", of each secret that the container or its backups need."""
+        own: dict[str, str] = {name: self.secrets_per.get(name, "") for name in self.secrets}
+        helper = self.backup_helper
+        return own | helper.all_secrets if helper else own
+
+    @property
+    def all_calls(self) -> tuple[str, ...]:
+        """Return `calls` with those of the backup helper, which connects under the same name."""
+        return (*self.calls, *self.backup.calls) if self.backup else self.calls
+
+    @property
+    def all_images(self) -> tuple[Image, ...]:
+        """Return all images that a device pulls for this workload."""
+        return (*self.images, *self.backup_images)
+
+    @property
+    def named_images(self) -> tuple[Image, ...]:
+        """Return the images that have a name in the manifest, unlike those of folders."""
+        return (*self.program_images, *self.backup_images)
+
+    @property
+    def backup_images(self) -> tuple[Image, ...]:
+        """Return restic's image, if any. The workload's container never waits for it."""
+        return (self.backup.image,) if self.backup else ()
+
+    @property
     def images(self) -> tuple[Image, ...]:
-        """Return all images that a device pulls for this workload, also those of large folders."""
+        """Return the images that the container needs, also those of large folders."""
         return (*self.program_images, *self.folder_images)
 
     @property

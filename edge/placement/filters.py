@@ -255,8 +255,12 @@ def _has_devices(ask: Ask, node: NodeView) -> str | None:
 
 
 def _holds_secrets(ask: Ask, node: NodeView) -> str | None:
-    for short in sorted(ask.workload.secrets):
-        per = ask.workload.secrets_per.get(short, "")
+    workload = ask.workload
+    if not (workload.secrets or workload.backup):
+        return None
+    for short, per in sorted(workload.all_secrets.items()):
+        if ask.was and short not in workload.secrets:
+            continue  # a new replica may have to restore, but one with data runs without backups
         name = secret_values.value_on_device(f"{ask.deployment}/{short}", per, node.site, node.name)
         if name not in node.sealed:
             return f"secret {name} is {'not set, or ' if per else ''}not sealed to it"

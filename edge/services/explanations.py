@@ -77,7 +77,7 @@ def _missing(caller: str, calling: Workload, service: str, called: Workload) -> 
         yield f"serves = [ … ] to {_section(service)}"
     if is_sibling:
         return
-    if service not in calling.calls:
+    if service not in calling.all_calls:
         yield f'calls = ["{service}"] to {_section(caller)}'
     if caller not in called.accepts:
         yield f'accepts = ["{caller}"] to {_section(service)}'

@@ -112,7 +112,7 @@ def may_connect(
         if caller.name == service.name:  # a function calling itself would deadlock
             return bool(service.serves) or _is_on_network(service)
         return not are_separated(caller, service)
-    is_called = f"{service_deployment}/{service.name}" in caller.calls
+    is_called = f"{service_deployment}/{service.name}" in caller.all_calls
     is_accepted = f"{caller_deployment}/{caller.name}" in service.accepts
     return is_called and is_accepted and bool(service_ports(service))
 
@@ -128,7 +128,7 @@ def reachable_services(
     if caller is None:
         return ()
     own = deployments[deployment].workloads
-    others = {name: find_workload(deployments, name) for name in caller.calls}
+    others = {name: find_workload(deployments, name) for name in caller.all_calls}
     candidates = others | {f"{deployment}/{target.name}": target for target in own}
     short = service_name_aliases(deployment, own, caller)
     records = [
@@ -189,7 +189,7 @@ def service_name_aliases(
     Services of the workload's own deployment take precedence, then its ``calls`` in the order
     written. Changes to other deployments never alter the result.
     """
-    called = {each.partition("/")[2]: each for each in reversed(caller.calls)}
+    called = {each.partition("/")[2]: each for each in reversed(caller.all_calls)}
     visible = (each for each in own if is_service(each) and not are_separated(caller, each))
     services = sorted(visible, key=lambda each: each.name)
     served = {each.name: f"{deployment}/{each.name}" for each in services}

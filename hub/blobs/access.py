@@ -52,7 +52,7 @@ def image_uses(deployment: Deployment) -> Iterator[ImageUse]:
     """Yield the `on_hub` images of one revision, for each architecture that was uploaded."""
     for workload in deployment.workloads:
         seeds = {each.archive.image_id for each in workload.seeds.values() if each.archive}
-        for position, image in enumerate(workload.images):
+        for position, image in enumerate(workload.all_images):
             if not image.on_hub:
                 continue
             for platform in image.platforms:

@@ -85,7 +85,7 @@ def _image_problem(
     own = _digests(stored)
     foreign = set[str]()
     for other in _kept_workloads(history, history.by_deployment):
-        for each in (e for e in other.images if e.on_hub or image.on_hub):
+        for each in (e for e in other.all_images if e.on_hub or image.on_hub):
             is_own = each.reference == image.reference
             is_own = is_own or (each is other.image and key.name in other.deploy_keys)
             (own if is_own else foreign).update(_digests(each.platforms))

@@ -10,6 +10,7 @@ from edge.model import ReplicaPlace, ReplicaStatus
 from node.bundles import messages
 from node.bundles.messages import DeviceState
 from node.containers.actions import required_pulls
+from node.containers.replica import backup_helpers
 from node.desired.agent import Agent
 
 FINAL_STATES = frozenset({"updated", "failed", "refused"})
@@ -66,9 +67,11 @@ def _is_working(status: ReplicaStatus, agent: Agent) -> bool:
 
 
 def lacks_standby_images(agent: Agent) -> bool:
-    """Return whether an image is missing that only a failover or a later update would need."""
+    """Return whether an image is missing that only a backup, a failover or an update needs."""
     architecture = agent.facts.architecture
-    wanted = (required_pulls(each, architecture) for each in agent.standby_replicas())
+    standbys = agent.standby_replicas()
+    helpers = backup_helpers((*agent.replicas(), *standbys))
+    wanted = (required_pulls(each, architecture) for each in (*standbys, *helpers))
     return not all(map(agent.observed.images.issuperset, wanted))
 
 

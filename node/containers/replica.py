@@ -4,7 +4,7 @@ A `Container` is rebuilt from Podman's list and labels at every observation; no
 container state is stored elsewhere.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal
 
 from msgspec import Struct, structs
@@ -154,6 +154,13 @@ class Replica(Struct, frozen=True, kw_only=True):
     def is_at_most_once(self) -> bool:
         """Return whether this is an at-most-once replica, which Podman must not auto-restart."""
         return self.workload.failover == "strict"
+
+
+def backup_helpers(replicas: Iterable[Replica]) -> Iterator[Replica]:
+    """Yield a replica for each backup helper, only so that its image is pulled and kept."""
+    for replica in replicas:
+        if helper := replica.workload.backup_helper:
+            yield structs.replace(replica, workload=helper, seeds=())
 
 
 class Container(Struct, frozen=True, kw_only=True):

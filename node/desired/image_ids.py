@@ -52,4 +52,7 @@ class ImageIdCache:
         if workload.deploy_keys and image != workload.image:
             image = replace(image, on_hub=False)  # the hub never checked who uploaded this ID
         disk = workload.disk and platforms.with_resolved_image_ids(workload.disk, self._ids)
+        if backup := workload.backup:
+            restic = platforms.with_resolved_image_ids(backup.image, self._ids)
+            workload = replace(workload, backup=replace(backup, image=restic))
         return replace(replica, workload=replace(workload, image=image, disk=disk))

@@ -27,7 +27,7 @@ from edge.model import Image, PlatformImage, ReplicaPlace
 from edge.placement import platforms
 from edge.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
-from node.containers.replica import Replica
+from node.containers.replica import Replica, backup_helpers
 
 UNUSED_IMAGE_TTL = HOUR
 """Seconds that an unused image is kept, in case its replica moves back to this device."""
@@ -102,7 +102,7 @@ def retained_images(
     revisions = [inputs.revisions.get((each.deployment, each.version)) for each in inputs.places]
     signed = _images((*newest, *filter(None, revisions)), architecture)
     needed = {*used, *map(inputs.resolve_id, signed)}
-    for replica in inputs.replicas:
+    for replica in (*inputs.replicas, *backup_helpers(inputs.replicas)):
         needed.update(container_spec.image_ids(replica, architecture))
     spare: set[str] = set()
     for each in newest:
@@ -208,6 +208,8 @@ def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[st
     for deployment in deployments:
         for workload in deployment.workloads:
             yield from platforms.images_to_pull(workload, architecture)
+            if helper := workload.backup_helper:
+                yield from platforms.images_to_pull(helper, architecture)
 
 
 def local_image_name(image: Image, platform: PlatformImage) -> str:

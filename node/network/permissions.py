@@ -49,7 +49,7 @@ def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
     return [
         revision
         for revision in agent.revisions.values()
-        if any(each.reference == image for w in revision.workloads for each in w.images)
+        if any(each.reference == image for w in revision.workloads for each in w.all_images)
     ]
 
 

@@ -11,7 +11,7 @@ the last listing.
 
 import asyncio
 from asyncio import TaskGroup
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -34,7 +34,7 @@ from node.containers.actions import (
 )
 from node.containers.container_spec import HostSettings
 from node.containers.processes import ExitWatcher
-from node.containers.replica import Container, Replica
+from node.containers.replica import Container, Replica, backup_helpers
 from node.containers.runtime import Runtime
 from node.containers.vault import Vault
 from node.desired.agent import Agent
@@ -273,12 +273,13 @@ class Reconciler(Struct, kw_only=True):
                     return failures.sanitized_log_tail(log)
         return ""
 
-    async def _observe(self, replicas: Iterable[Replica]) -> None:
+    async def _observe(self, replicas: Sequence[Replica]) -> None:
         if not self.wakeup.needs_observation:
             return
         self.wakeup.needs_observation = False  # later events request a new observation
         finished = self.core.in_flight.begin_container_listing()
-        images = {key for e in replicas for key in required_pulls(e, self.host.architecture)}
+        users = (*replicas, *backup_helpers(replicas))
+        images = {key for e in users for key in required_pulls(e, self.host.architecture)}
         try:
             snapshot = await self.runtime.list_containers_and_images(images)
         except EdgeError:

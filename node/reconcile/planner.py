@@ -35,6 +35,7 @@ from node.containers.replica import (
     HealthVerdict,
     Replica,
     RuntimeSnapshot,
+    backup_helpers,
 )
 from node.reconcile import backends, backoff, holds, job_step, next_step, standby
 from node.reconcile.backends import Readiness
@@ -266,14 +267,16 @@ class _Planner:
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
-        """Plan pulls of the images needed for a failover or update; at most one runs at a time.
+        """Plan pulls of the images needed for a backup, failover or update, one at a time.
 
         Only an idle device prefetches. A failed pull backs off, and the next one runs. A
         replica that gained `deploy_keys` keeps its container, but its next one may need a pull.
         """
         present = self.observed.snapshot.images
         kept = (e for e in self.replicas if e.workload.deploy_keys and self.current[e.key])
-        missing = standby.missing_images((*kept, *self.observed.standbys), present, self.host)
+        standbys = self.observed.standbys
+        wanted = (*backup_helpers(self.replicas), *kept, *standbys, *backup_helpers(standbys))
+        missing = standby.missing_images(wanted, present, self.host)
         for image_key, replica in missing.items():
             if image_key not in needed:
                 pull = self._pull(image_key, [replica])

@@ -30,6 +30,6 @@ def _workloads_using(call: RemoteCall, image_id: str) -> list[RemoteCallTarget]:
         RemoteCallTarget(deployment=revision.name, workload=workload)
         for revision in call.context.agent.revisions.values()
         for workload in revision.workloads
-        for image in workload.images
+        for image in workload.all_images
         if image.on_hub and any(each.image_id == image_id for each in image.platforms)
     ]

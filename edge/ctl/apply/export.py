@@ -10,13 +10,13 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from edge import revision_diff
+from edge import backups, revision_diff
 from edge.ctl.apply import mounted_files
 from edge.ctl.build import hub_images
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
-from edge.model import Image, Port, Run, Tmpfs, Workload
+from edge.model import Backup, Image, Port, Run, Tmpfs, Workload
 from edge.model.folders import Folder
 from edge.model.replication import Replicate
 from edge.placement import ports, slot_kinds, volumes
@@ -47,19 +47,25 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     files = dict[str, str]()
     if deployment.together:
         lines.append("together = true")
-    lines += toml.values_lines(_values(deployment.workloads))
-    per = {k: {"per": v} for each in deployment.workloads for k, v in each.secrets_per.items()}
+    containers = [*backups.with_helpers(deployment.workloads)]
+    lines += toml.values_lines(_values(containers))
+    per = {k: {"per": v} for each in containers for k, v in each.secrets_per.items()}
     if per:
         lines += ["", "[secret]", *toml.table_lines(per)]
     seeds = volumes.seeds_by_volume(deployment.workloads)
     sources = {volume: f"{deployment.name}_{volume}" for volume in sorted(seeds)}
     for workload in deployment.workloads:
-        names = _file_names(deployment.name, workload)
+        names = _file_names(f"{deployment.name}-{workload.name}", workload.files)
         files |= {names[target]: text for target, text in workload.files.items()}
         table = _workload(workload, names)
         if own := {k: v for k, v in sources.items() if k in volumes.named_volumes(workload)}:
             table["seeds"] = own
         lines += ["", f"[workload.{workload.name}]", *toml.table_lines(table)]
+        if backup := workload.backup:
+            names = _file_names(f"{deployment.name}-{workload.name}.backup", backup.files)
+            files |= {names[target]: text for target, text in backup.files.items()}
+            table = _backup(backup, names, inherits_via_hub="via_hub" in table)
+            lines += ["", f"[workload.{workload.name}.backup]", *toml.table_lines(table)]
     if deployment.rollout is not None:
         lines += ["", "[rollout]", *toml.table_lines(_rollout(deployment.rollout))]
     folders = {source: seeds[volume] for volume, source in sources.items()}
@@ -79,11 +85,11 @@ def _values(workloads: Iterable[Workload]) -> dict[str, Any]:
     return values
 
 
-def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
+def _file_names(prefix: str, targets: Iterable[str]) -> dict[str, str]:
     """Return a unique local file name for each of a workload's files."""
     names: dict[str, str] = {}
-    for target in sorted(workload.files):
-        name = f"{deployment}-{workload.name}-{target.rpartition('/')[2]}"
+    for target in sorted(targets):
+        name = f"{prefix}-{target.rpartition('/')[2]}"
         while name in names.values():
             name = f"more-{name}"
         names[target] = name
@@ -93,6 +99,7 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
     table = {key: value for key, value in table.items() if key not in KEYS_NOT_WRITTEN}
+    table.pop("backup", None)
     table["image"] = _image(workload.image)
     if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True
@@ -145,6 +152,17 @@ def _run(job: Run) -> dict[str, Any]:
 def _replicate(settings: Replicate) -> dict[str, Any]:
     """Always write `max_lag`, because its default in a manifest depends on `every`."""
     return {**msgspec.to_builtins(settings), "max_lag": settings.max_lag}
+
+
+def _backup(backup: Backup, names: Mapping[str, str], *, inherits_via_hub: bool) -> dict[str, Any]:
+    table = {k: v for k, v in msgspec.to_builtins(backup).items() if k not in KEYS_NOT_WRITTEN}
+    table["image"] = _image(backup.image)
+    table["keep"] = revision_diff.format_retention(backup.keep)
+    if names:
+        table["files"] = dict(names)
+    if backup.image.on_hub != inherits_via_hub and not hub_images.has_no_registry(backup.image):
+        table["via_hub"] = backup.image.on_hub
+    return table
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:

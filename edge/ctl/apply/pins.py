@@ -10,7 +10,7 @@ from dataclasses import replace
 from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
-from edge.manifest import Manifest, parser, scalars
+from edge.manifest import Draft, Manifest, parser, scalars
 from edge.manifest.fields import convert_or_raise_at
 from edge.registry import access
 
@@ -40,7 +40,7 @@ def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) ->
     """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
-    for image in (image for each in workloads for image in each.program_images):
+    for image in (image for each in workloads for image in each.named_images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     digests_by_tag = {}
     for parsed in wanted:
@@ -66,11 +66,14 @@ def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
             raise manifest.image_error(parsed, name, problem)
         return f"{tag}@{pins[tag]}"
 
-    drafts = (
-        each if each.build else replace(each, image=pin(each.image), disk=pin(each.disk))
-        for each in parsed.workloads
-    )
-    return replace(parsed, workloads=tuple(drafts))
+    def pin_draft(draft: Draft) -> Draft:
+        if draft.backup:
+            draft = replace(draft, backup=replace(draft.backup, image=pin(draft.backup.image)))
+        return (
+            draft if draft.build else replace(draft, image=pin(draft.image), disk=pin(draft.disk))
+        )
+
+    return replace(parsed, workloads=tuple(map(pin_draft, parsed.workloads)))
 
 
 def _tag(image: str) -> str:

@@ -69,7 +69,7 @@ def stored_platforms(workloads: Iterable[Workload]) -> dict[str, tuple[Image, Pl
     return {
         platform.image_id: (image, platform)
         for workload in workloads
-        for image in workload.images
+        for image in workload.all_images
         for platform in image.platforms
         if image.on_hub and not platforms.lacks_image_id(platform)
     }
@@ -99,6 +99,14 @@ def with_via_hub(workload: Workload) -> Workload:
     """
     images = [each for each in workload.images if not each.reference.startswith(LOCAL_PREFIX)]
     return _mark(workload, images, on_hub=True)
+
+
+def with_backup_via_hub(workload: Workload) -> Workload:
+    """Return a workload whose restic image is copied to the hub."""
+    helper = workload.backup_helper
+    if not (workload.backup and helper):
+        return workload
+    return replace(workload, backup=replace(workload.backup, image=with_via_hub(helper).image))
 
 
 def without_via_hub(workload: Workload) -> tuple[Workload, str]:
@@ -132,7 +140,7 @@ def unsupported_device_warnings(
     advice = "upgrade Tutti there, with its zstd library"
     for workload in workloads:
         devices = eligible_devices([workload], nodes, labels)
-        on_hub = [each for each in workload.images if each.on_hub]
+        on_hub = [each for each in workload.all_images if each.on_hub]
         is_unable = lacks_packs if on_hub else is_outdated
         if not (names := join_truncated(sorted(each.name for each in devices if is_unable(each)))):
             continue

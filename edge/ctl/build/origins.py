@@ -33,7 +33,7 @@ def manifest_images(revision: Deployment | None) -> list[Image]:
     return [
         image
         for each in revision.workloads
-        for image in each.images
+        for image in each.all_images
         if image is not each.image or not is_released(revision, each)
     ]
 

@@ -70,7 +70,7 @@ class ImageBuilder(LocalImages):
 
     def resolve(self, name: str) -> Image:
         """Return the image of this name; raise `ManifestError` at the line that names it."""
-        drafts = [each for each in self._manifest.workloads if name in {each.image, each.disk}]
+        drafts = [each for each in self._manifest.workloads if name in each.image_names]
         draft = next((each for each in drafts if each.build), drafts[0])
         reference = manifest.reference(name)
         if reference.digest:
@@ -126,7 +126,12 @@ class ImageBuilder(LocalImages):
 
     def apply_via_hub(self, workloads: tuple[Workload, ...]) -> tuple[Workload, ...]:
         """Mark the images of the workloads with ``via_hub``, unless a machine is too old."""
-        wanted = {each.name for each in self._manifest.workloads if each.via_hub}
+        drafts = self._manifest.workloads
+        helpers = {each.name for each in drafts if each.backup and each.backup.via_hub}
+        workloads = tuple(
+            hub_images.with_backup_via_hub(e) if e.name in helpers else e for e in workloads
+        )
+        wanted = {each.name for each in drafts if each.via_hub}
         copied = (image for e in workloads if e.name in wanted for image in e.images)
         for name in sorted({e.reference for e in copied if not e.on_hub}):
             if name.startswith(LOCAL_PREFIX):

@@ -112,7 +112,7 @@ def _images(
     for workload in workloads:
         if workload.name != name or not matches_site(workload.sites, site):
             continue
-        for image in (*workload.program_images, *folders):
+        for image in (*workload.named_images, *folders):
             selected = (platforms.select_platform(image.platforms, e) for e in architectures)
             repository = image_keys.required_repository(workload, image)
             yield from ((image, platform, repository) for platform in selected if platform)

@@ -229,7 +229,7 @@ def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
         example = f"`edgectl scale {base.name}/{selected[0].name} 1`"
         request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
     for name in (each.name for each in changed.values() if each.replication and each.replicas > 1):
-        request.refuse(f"{name} sets `replicate`, which allows only one replica")
+        request.refuse(f"{name} sets `replicate` or `backup`, which allow only one replica")
     if any(each.every and each.replicas > REPLICAS_PER_SITE_MAX for each in changed.values()):
         request.refuse(f"a site can have at most {REPLICAS_PER_SITE_MAX} replicas of a workload")
     after = replace(base, workloads=tuple(changed.get(e.name, e) for e in base.workloads))

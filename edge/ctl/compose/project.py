@@ -339,7 +339,7 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
         if key in {*extension.CONVERTER_KEYS, "values"}:
             raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")
         if value.is_map:
-            if key == "replicate":  # even an empty mapping enables it
+            if key in {"replicate", "backup"}:  # even an empty mapping counts
                 yield ManifestField((key,), {}, value)
             for name, nested in value.mapping_entries().items():
                 yield ManifestField((key, name), nested.to_python(), nested)

@@ -32,7 +32,7 @@ def with_default_failover(
     strict = [each for each in active if each["failover"] == "strict"]
     if strict and together is True:
         return _as_strict_group(tables, explicit, strict)
-    replicated = {name for name, e in tables.items() if e.get("replicate", False) is not False}
+    replicated = {name for name, e in tables.items() if _has_standbys(e.get("replicate", False))}
     if not replicated:
         return dict(tables)
     if together is None:
@@ -42,6 +42,10 @@ def with_default_failover(
     mode = min(modes, default="available") if is_one_unit else "available"
     changed = (set(tables) if is_one_unit else replicated) - set(explicit)
     return {name: e | {"failover": mode} if name in changed else e for name, e in tables.items()}
+
+
+def _has_standbys(replicate: object) -> bool:
+    return replicate.get("copies") != 0 if isinstance(replicate, dict) else replicate is not False
 
 
 def _as_strict_group(

@@ -150,19 +150,20 @@ def min_devices_for_failover(site_size: int) -> int:
 def _describe_workload(
     inputs: FailoverInput, workload: Workload, placed: list[tuple[FailureSimulator, list[Slot]]]
 ) -> Iterator[Prediction]:
+    owner = replicated_data.replicating_workload(inputs.deployment, workload)
+    settings = owner.replication if owner else None
     if placed and slot_kinds.is_per_device(workload):
         yield Prediction("runs on every matching device, so it does not fail over")
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
         yield Prediction(f"runs where {join_truncated(services)} runs, because they share a volume")
-    elif placed and workload.failover == "none":
+    elif placed and (workload.failover == "none" or (settings and not settings.copies)):
         yield Prediction("no failover; if its device goes down, the replica waits for it to return")
     else:
-        owner = replicated_data.replicating_workload(inputs.deployment, workload)
         for simulator, slots in placed:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
             can_move, moves = _describe_moves(simulator, slots)
-            if owner and owner.replication and can_move:
-                moves = _describe_copy(simulator.site, slots[0], owner.replication.max_lag)
+            if settings and can_move:
+                moves = _describe_copy(simulator.site, slots[0], settings.max_lag)
             on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
             risk = _risk(simulator.site, workload, is_stuck=NO_FAILOVER_MESSAGE in moves)
             yield replace(on_site, text=at + on_site.text, site=simulator.site.name, risk=risk)

@@ -194,7 +194,7 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     placed = [row for row in rows if row.node]
     places = join_truncated(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
-    secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
+    secrets = sorted({each for workload in deployment.workloads for each in workload.all_secrets})
     named = sorted(volumes.all_named_volumes(deployment.workloads))
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",

@@ -267,7 +267,7 @@ class SecretEligibility(Struct, kw_only=True):
 
         Such devices were admitted by an operator who has since been removed.
         """
-        reading = {each.name for each in deployment.workloads if name in each.secrets}
+        reading = {each.name for each in deployment.workloads if name in each.all_secrets}
         revoked = {row.name for row in self.rows.nodes if row.state == "revoked"}
         running = {node for workload, node in self._running(deployment) if workload in reading}
         return sorted(running - self.members.keys() - revoked - {""})

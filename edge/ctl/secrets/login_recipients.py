@@ -20,7 +20,7 @@ from edge.registry import access
 def registry_login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
     """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
-    names = (image.reference for workload in workloads for image in workload.program_images)
+    names = (image.reference for workload in workloads for image in workload.named_images)
     prefixes = {prefix for name in names for prefix in access.credential_lookup_prefixes(name)}
     return tuple(sorted(prefixes))
 
@@ -34,7 +34,7 @@ def devices_needing_login(
         for each in deployments
         for workload in each.workloads
         if any(
-            name in access.credential_lookup_prefixes(i.reference) for i in workload.program_images
+            name in access.credential_lookup_prefixes(i.reference) for i in workload.named_images
         )
     ]
     return tuple(d for d in devices if any(may_run_workload(each, d) for each in workloads))

@@ -114,7 +114,7 @@ def per_device_workload_recipients(
 
 
 def _consumers(deployment: Deployment, name: str) -> list[Workload]:
-    return [each for each in deployment.workloads if name in each.secrets]
+    return [each for each in deployment.workloads if name in each.all_secrets]
 
 
 def may_run_workload(workload: Workload, device: EnrolledDevice) -> bool:
@@ -128,21 +128,21 @@ def self_reported_label_errors(deployment: Deployment) -> tuple[str, ...]:
         f"{workload.name}: cannot hold secrets, because it requires {key}; "
         "any device could claim a `fact.` label, so use a label that you set instead"
         for workload in deployment.workloads
-        if workload.secrets
+        if workload.all_secrets
         for key in sorted(_facts(workload))
     )
 
 
 def secret_names(deployment: Deployment) -> tuple[str, ...]:
     """Return the short names of all secrets a deployment uses, sorted."""
-    names = {name for workload in deployment.workloads for name in workload.secrets}
+    names = {name for workload in deployment.workloads for name in workload.all_secrets}
     return tuple(sorted(names))
 
 
 def usable_values(deployment: Deployment, devices: Iterable[EnrolledDevice]) -> set[str]:
     """Return the full names of a deployment's fleet-wide values, and of those for these devices."""
     names = secret_values.fleet_wide_values(deployment.name, deployment.workloads)
-    users = [each for each in deployment.workloads if each.secrets_per]
+    users = [each for each in deployment.workloads if any(each.all_secrets.values())]
     for device in devices:
         allowed = (each for each in users if may_run_workload(each, device))
         names |= secret_values.needed_values(deployment.name, allowed, device.site, device.name)
@@ -182,7 +182,7 @@ def _workload_recipients(
     for node in rest:
         by_site.setdefault(node.site if workload.every else "", []).append(node)
     secret = f"{deployment.name}/{name}"
-    per = workload.secrets_per.get(name, "")
+    per = workload.all_secrets.get(name, "")
     holders = {
         node.name
         for node in candidates.nodes

@@ -98,7 +98,7 @@ def require_unused(
 
 
 def _used_by(fleet: Fleet, revision: Deployment, names: Sequence[str]) -> list[str]:
-    has_per = any(workload.secrets_per for workload in revision.workloads)
+    has_per = any(per for each in revision.workloads for per in each.all_secrets.values())
     devices = fleet.snapshot.devices().values() if has_per else ()
     return sorted(recipients.usable_values(revision, devices).intersection(names))
 

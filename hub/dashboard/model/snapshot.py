@@ -128,7 +128,7 @@ def _unapproved_devices(
     """Return the pending devices, and running ones at sites that use a secret or lack a copy."""
     ledger = rows.ledger
     users = {
-        (d.name, w.name) for d in ledger.deployments.values() for w in d.workloads if w.secrets
+        (d.name, w.name) for d in ledger.deployments.values() for w in d.workloads if w.all_secrets
     }
     hosts = {row.node for row in rows.replicas if (row.deployment, row.workload) in users}
     sites = {each.site for each in summaries.values() if each.name in hosts}

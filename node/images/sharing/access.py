@@ -55,7 +55,7 @@ def _images_for(device: str, revision: Deployment, ledger: Ledger) -> list[str]:
 
 
 def _signed_keys(workload: Workload, resolve_id: Callable[[str], str] = str) -> Iterator[str]:
-    for image in workload.images:
+    for image in workload.all_images:
         repository = image_keys.required_repository(workload, image)
         for platform in image.platforms:
             yield image_keys.make_key(repository, resolve_id(platform.image_id))

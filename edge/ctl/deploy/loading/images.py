@@ -127,6 +127,8 @@ class ManifestImages:
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
         known = origins.manifest_images(self._fleet.snapshot.deployment(self._manifest.name))
         copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
+        backups = (each.backup for each in self._manifest.workloads if each.backup)
+        copied |= {each.image for each in backups if each.via_hub}
         images: dict[str, Image] = {}
         for name, image in resolved.items():
             if isinstance(image, ManifestError):

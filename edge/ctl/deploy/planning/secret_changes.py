@@ -34,7 +34,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
         fleet.snapshot.secrets(f"{deployment.name}/")  # they may exist even if it uses none
     elif logins:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
-    elif not any(workload.secrets for workload in deployment.workloads):
+    elif not any(workload.all_secrets for workload in deployment.workloads):
         return SecretChanges()
 
     rows = request.expected_status(fleet.snapshot)
@@ -99,7 +99,9 @@ def _require_values_for_running(
         new = new_workloads.get(row.workload)
         if row.deployment != deployment.name or not (device and old and new):
             continue
-        for name, per in new.secrets_per.items() - old.secrets_per.items():
+        for name, per in new.all_secrets.items() - old.all_secrets.items():
+            if not per:
+                continue
             full = f"{deployment.name}/{name}"
             lacking |= missing & {secret_values.value_on_device(full, per, device.site, row.node)}
     if commands := targets.describe_missing(lacking):
@@ -113,7 +115,7 @@ def changed_secrets(fleet: Fleet, request: DeployRequest) -> tuple[str, ...] | N
     A new value needs no new revision, so the deploy preview would not show it. Comparing values
     needs the operator's key; a dry run returns None if the key is locked.
     """
-    used = {name for e in request.workloads for name in e.secrets if name not in e.secrets_per}
+    used = {name for e in request.workloads for name, per in e.all_secrets.items() if not per}
     given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
     stored = sorted(given.keys() & fleet.snapshot.boxes.keys())
     if not stored:

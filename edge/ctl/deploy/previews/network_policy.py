@@ -163,7 +163,7 @@ def _declared_calls(deployments: Deployments) -> set[tuple[str, str]]:
     for deployment in deployments.values():
         for workload in deployment.workloads:
             own = f"{deployment.name}/{workload.name}"
-            pairs |= {(own, service) for service in workload.calls}
+            pairs |= {(own, service) for service in workload.all_calls}
             pairs |= {(caller, own) for caller in workload.accepts}
     return pairs
 

@@ -30,10 +30,10 @@ def outdated_site_problem(
     ``hosts`` are the devices that get a replica. Their neighbours count too, because they
     vote, forward connections and take over.
     """
-    old = [node for node in nodes if node.ready and 0 < node.schema < schemas.SITE_SCHEMA]
-    if not old or not needs_upgraded_sites(deployment):
+    required, feature = schemas.required_schema(deployment)
+    old = [node for node in nodes if node.ready and 0 < node.schema < required]
+    if not old or required < schemas.SITE_SCHEMA:
         return ""
-    _, feature = schemas.required_schema(deployment)
     sites = {node.site for node in nodes if node.name in hosts or _is_selected(deployment, node)}
     names = join_truncated(sorted(node.name for node in old if node.site in sites))
     problem = f"edge-node on {names} is too old for `{feature}`"
