@@ -303,6 +303,7 @@ def _schedule(
         taken_over=snapshot.taken_over,
         reported_terms=takeovers.highest_reported_terms(snapshot.reports),
         reports=snapshot.reports,
+        backups=state.backups,
         plans=ledger.plans,
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(drain_input, now),

@@ -134,6 +134,7 @@ class MessageHandler(Struct, kw_only=True):
             return verdict, NO_EFFECTS
         before = state.reports.get(report.device)
         state.add_document(verdict)
+        state.record_backups(report, now)
         state.add_device_report(report, before.received_at if before else 0.0, None)
         self._record_counter(state, report)
         text = "imported a status report from an offline bundle"
@@ -218,6 +219,7 @@ class MessageHandler(Struct, kw_only=True):
     ) -> MessageEffects:
         before = state.reports.get(report.device)
         state.add_document(accepted)
+        state.record_backups(report, now)
         state.add_device_report(report, now, None)
         workloads = (f"{each.deployment}/{each.workload}" for each in report.replicas)
         self.history.set_workloads(report.node, workloads)

@@ -48,6 +48,7 @@ from hub.placement.inputs import (
     outgoing_spec,
     target_spec,
 )
+from hub.placement.restores import RestorePlanner
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
 
@@ -452,6 +453,7 @@ def _changed_assignments(
     released = moves.find_released_runs(
         current.statuses.values(), lambda slot: owners[slot].node if slot in owners else ""
     )
+    planner = RestorePlanner(desired, current)
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
         readable = (e for e in contents.get(name, ()) if _can_read_id(status, e.slot))
@@ -461,6 +463,8 @@ def _changed_assignments(
         is_due = is_exported or (last is not None and last.ahead != is_ahead)
         permit = desired.permits.get(name)
         is_due = is_due or permit != (last.upgrade if last else None)
+        restores = tuple(planner.find_permits(status, replicas))
+        is_due = is_due or restores != (last.restores if last else ())
         if status.is_revoked or not (is_due or _differs(last, replicas, desired)):
             continue
         floor = current.seq_floors.get(status.device, 0)
@@ -474,6 +478,7 @@ def _changed_assignments(
             replicas=replicas,
             former_deployments=moves.handed_attempts(status, replicas, released, last),
             upgrade=permit,
+            restores=restores,
         )
         latest = status.latest
         yield offline_sites.mark_ahead(new, last, latest) if is_ahead and latest else new

@@ -11,6 +11,7 @@ from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from hub.fleet.backup_records import BackupsByDevice
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement import moves
@@ -83,6 +84,7 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """Replicas of drained devices that their neighbours will take over."""
     reports: Iterable[Report] = ()
     """The last report of each device, including revoked and replaced ones."""
+    backups: BackupsByDevice = field(default_factory=dict)
     finished_runs: Mapping[Slot, int] = field(default_factory=dict)
     """The last finished run of each job that is between two devices, so that none reports it."""
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)

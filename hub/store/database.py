@@ -46,6 +46,8 @@ SCHEMA_REVISION = "0004"
 MIGRATIONS_FOLDER = Path(__file__).parent / "migrations"
 STORED_EVENTS_MAX = 10_000
 """How many events the database keeps. At about 150 bytes each, they take 1.5 MB."""
+BACKUPS_META_PREFIX = "backups/"
+"""With a device's ID, the key of `DeviceReportRow.backups`. A new column would bar a downgrade."""
 NO_EVENT_FILTER = EventFilter()
 ROWS_PER_BATCH = 500
 
@@ -172,7 +174,7 @@ class Database:
 
     def read_device_reports(self) -> tuple[DeviceReportRow, ...]:
         """Return the latest status report of each device."""
-        query = sa.select(DEVICE_REPORTS).order_by(DEVICE_REPORTS.c.device)
+        query = _select_reports().order_by(DEVICE_REPORTS.c.device)
         return tuple(_report_row(row) for row in self._read(query))
 
     def documents_after_row_id(self, number: int) -> dict[int, DocumentRow]:
@@ -192,7 +194,7 @@ class Database:
         times = self._read(sa.select(DEVICE_REPORTS.c.device, DEVICE_REPORTS.c.at))
         new = [row["device"] for row in times if known.get(row["device"]) != row["at"]]
         batches = (new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH))
-        queries = (sa.select(DEVICE_REPORTS).where(DEVICE_REPORTS.c.device.in_(e)) for e in batches)
+        queries = (_select_reports().where(DEVICE_REPORTS.c.device.in_(e)) for e in batches)
         return tuple(_report_row(row) for query in queries for row in self._read(query))
 
     def slot_owners(self) -> dict[Slot, ReplicaOwner]:
@@ -241,8 +243,10 @@ class Database:
         return tuple(sorted(matches, key=lambda event: event.id))
 
     def meta(self) -> dict[str, str]:
-        """Return all entries of the hub's key-value metadata table."""
-        return {row["key"]: row["value"] for row in self._read(sa.select(METADATA_TABLE))}
+        """Return the entries of the hub's key-value metadata table, except those of reports."""
+        is_backup = METADATA_TABLE.c.key.startswith(BACKUPS_META_PREFIX)
+        rows = self._read(sa.select(METADATA_TABLE).where(~is_backup))
+        return {row["key"]: row["value"] for row in rows}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
         with self.engine.transaction("read") as connection:
@@ -359,6 +363,7 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
     owners = [{"slot": slot, **structs.asdict(each)} for slot, each in batch.slot_owners.items()]
     issued = [{**structs.asdict(each), "serial": f"{each.serial:x}"} for each in batch.certificates]
     reports = [{**asdict(each), "instances": " ".join(each.instances)} for each in batch.reports]
+    backups = {BACKUPS_META_PREFIX + e["device"]: v for e in reports if (v := e.pop("backups"))}
     rollouts = [
         {"deployment": name, "version": each.version, "memory": msgspec.json.encode(each.memory)}
         for name, each in batch.rollouts.items()
@@ -370,7 +375,7 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
     _upsert(connection, tables.REPLICA_PLACEMENTS, owners)
     _upsert(connection, CERTIFICATES, issued)
     _upsert(connection, DEVICE_REPORTS, reports)
-    _upsert(connection, METADATA_TABLE, _meta_rows(batch.meta))
+    _upsert(connection, METADATA_TABLE, _meta_rows({**batch.meta, **backups}))
     _upsert(connection, tables.ROLLOUTS, rollouts)
     _upsert(connection, tables.ROLLOUT_HEALTH_REPORTS, evidence)
 
@@ -425,6 +430,12 @@ def _document_row(row: Mapping[str, Any]) -> DocumentRow:
         envelope=row["envelope"],
         at=row["at"],
     )
+
+
+def _select_reports() -> sa.Select[Any]:
+    backups = sa.func.coalesce(METADATA_TABLE.c.value, "").label("backups")
+    is_own = METADATA_TABLE.c.key == sa.literal(BACKUPS_META_PREFIX) + DEVICE_REPORTS.c.device
+    return sa.select(DEVICE_REPORTS, backups).outerjoin(METADATA_TABLE, is_own)
 
 
 def _report_row(row: Mapping[str, Any]) -> DeviceReportRow:

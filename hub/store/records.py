@@ -48,6 +48,8 @@ class DeviceReportRow:
     """The device's last reported hardware and system details, as JSON; b"" for none."""
     instances: tuple[str, ...]
     at: float
+    backups: str = ""
+    """The last backup of each of its volumes, as JSON; "" for none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,8 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Accepted, Known, Ledger, Refused, judge, succession
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.autoscaling.autoscaler import AutoscalerStatuses
-from hub.fleet import devices, neighbours
+from hub.fleet import backup_records, devices, neighbours
+from hub.fleet.backup_records import BackupsByDevice, VolumeBackup
 from hub.fleet.devices import DevicePresence, DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
@@ -90,6 +91,7 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """The unassigned replicas that last ran on each device, by device name."""
     left_behind: Sequence[LeftBehindVolume] = ()
     """Volumes that stay on a device although their replica is assigned to another device."""
+    backups: BackupsByDevice = field(default_factory=dict)
     lapsed: LapsedRevisions = field(default_factory=dict)
 
     def join_time(self, device: DeviceStatus) -> float:
@@ -113,6 +115,8 @@ class HubState(Struct, kw_only=True):
     """
     cache: DocumentCache = field(default_factory=DocumentCache)
     reports: dict[str, ReceivedReport] = field(default_factory=dict)
+    backups: dict[str, tuple[VolumeBackup, ...]] = field(default_factory=dict)
+    """The backups that each device has reported, by device ID; also those of revoked devices."""
     presence: dict[str, DevicePresence] = field(default_factory=dict)
     broker_since: float = 0.0
     broker_problem: str = ""
@@ -248,6 +252,7 @@ class HubState(Struct, kw_only=True):
             rotations=self.rotations,
             former_slots=self.former_slots,
             left_behind=self.left_behind,
+            backups=self.backups,
             lapsed=find_lapsed_revisions(self.placed, self.ledger, self.cache.history, now),
         )
 
@@ -296,18 +301,32 @@ class HubState(Struct, kw_only=True):
         instances = self.instances.get(report.device, ())
         self.instances[report.device] = enrolment.record_daemon_start(instances, report.instance)
 
+    def record_backups(self, report: Report, now: float) -> None:
+        """Remember the backups in a new status report; call this before `add_device_report`."""
+        if not report.backups:
+            return
+        device = report.device
+        sender = (report.node, self.ledger.site_of(device), self.assignments.get(device))
+        own = (each for each in report.backups if backup_records.may_report(each.slot, *sender))
+        before = self.reports.get(device)
+        self.backups[device] = backup_records.merge_statuses(
+            self.backups.get(device, ()), own, before.received_at if before else 0.0, now
+        )
+
     def device_report_row(self, device: str) -> DeviceReportRow | None:
         """Return the database row for a device's latest report."""
         latest = self.reports.get(device)
         cached = self.cache.get(f"report/{device}")
         if latest is None or cached is None:
             return None
+        backups = self.backups.get(device)
         return DeviceReportRow(
             device=device,
             envelope=cached.envelope,
             facts=msgspec.json.encode(latest.facts) if latest.facts else b"",
             instances=self.instances[device],
             at=latest.received_at,
+            backups=msgspec.json.encode(backups).decode() if backups else "",
         )
 
     def _without_revoked_viewers(self) -> Mapping[str, Sequence[IssuedCertificate]]:
@@ -372,6 +391,8 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
         _replay(state, stored)
     for row in snapshot.reports:
         _replay_report(state, row)
+        if backups := row.backups and decoding.try_decode(row.backups, tuple[VolumeBackup, ...]):
+            state.backups[row.device] = backups
     state.slot_owners = dict(snapshot.slot_owners)
     finished_runs = snapshot.meta.get(FINISHED_RUNS_META_KEY, "")
     state.finished_runs = decoding.try_decode(finished_runs, dict[Slot, int]) or {}

@@ -391,3 +391,12 @@ def test_nul_in_one_report_does_not_block_the_batch(store: OpenDatabase) -> None
     )
     store().commit(WriteBatch(reports=rows))
     assert [each.device for each in store().read_device_reports()] == ["d-a", "d-b"]
+
+
+def test_backup_records_are_stored_with_their_report(store: OpenDatabase) -> None:
+    plain = DeviceReportRow(device="a", envelope=b"e", facts=b"", instances=("i",), at=1.0)
+    rows = (plain, replace(plain, device="b", backups="[1]"))
+    store().commit(WriteBatch(reports=rows))
+    assert store().read_device_reports() == rows
+    assert store().changed_device_reports({"a": 1.0}) == rows[1:]
+    assert "[1]" not in store().meta().values()

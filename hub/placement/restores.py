@@ -1,0 +1,121 @@
+"""Decides which devices may restore a unit's volumes from a backup, or create them empty.
+
+A backup is older than any copy. So there is no permit while a device that is not revoked last
+reported the original or a copy, however long that device has been offline.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+
+from edge.documents import Assignment, schemas
+from edge.model import ReplicaPlace
+from edge.model.backup_status import RestorePermit
+from edge.names import Slot, parts_of
+from edge.placement import replicated
+from hub.fleet import backup_records
+from hub.fleet.backup_records import VolumeBackup
+from hub.fleet.devices import DeviceStatus
+from hub.placement.inputs import CurrentPlacement, DesiredPlacement, target_spec
+
+RESTORE_SCHEMA = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.SchemaFeature(Assignment, "restores")]
+
+
+class RestorePlanner:
+    """Finds the permits of one scheduling decision. It indexes the fleet only if one may be due."""
+
+    def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
+        self._desired = desired
+        self._current = current
+        revisions = (
+            *desired.deployments.values(),
+            *desired.previous.values(),
+            *desired.superseded.values(),
+        )
+        self._with_backup = {e.name for e in revisions if any(w.backup for w in e.workloads)}
+
+    def find_permits(
+        self, device: DeviceStatus, replicas: Iterable[ReplicaPlace]
+    ) -> Iterator[RestorePermit]:
+        """Yield the permits that belong into a device's assignment."""
+        if not self._with_backup or device.schema < RESTORE_SCHEMA:
+            return
+        places = {each.slot: each for each in replicas if each.deployment in self._with_backup}
+        for claim in self._waiting_takeovers(device):
+            if claim.slot not in places or places[claim.slot].term < claim.term:
+                places[claim.slot] = claim
+        for place in places.values():
+            spec = target_spec(self._desired, Slot(place.slot))
+            if spec is None or spec[1].backup is None:
+                continue
+            names = backup_records.backed_up_volumes(*spec)
+            if _reports_data(device, place, names):
+                continue
+            if permit := self._find_permit(device, place, names):
+                yield permit
+
+    def _waiting_takeovers(self, device: DeviceStatus) -> Iterator[ReplicaPlace]:
+        """Yield takeovers during a restore, which the hub adopts only once the replica runs.
+
+        The assigned device must have let go, or it could have finished its own restore unseen.
+        """
+        current = self._current
+        for claim in (each for each in device.replicas if each.deployment in self._with_backup):
+            slot = Slot(claim.slot)
+            owner = current.slot_owners.get(slot)
+            if owner is None or not owner.term < claim.term == current.reported_terms.get(slot):
+                continue
+            assigned = current.statuses.get(owner.node)
+            if assigned is None or assigned.site != device.site or not assigned.is_reporting:
+                continue
+            if assigned is device or all(each.slot != slot for each in assigned.replicas):
+                yield ReplicaPlace(
+                    slot, claim.deployment, claim.workload, claim.version, claim.term
+                )
+
+    def _find_permit(
+        self, device: DeviceStatus, place: ReplicaPlace, names: Collection[str]
+    ) -> RestorePermit | None:
+        keys = sorted(backup_records.volume_key(place.slot, name) for name in names)
+        known = [self._newest[key] for key in keys if key in self._newest]
+        record = backup_records.newest(known).record if known else None
+        for other in self._possible_holders(device, place):
+            if _reports_data(other, place, names):
+                return None
+            # A report lacks the unit just after a boot, and until its device has the revision.
+            was_primary = any(e.volume in keys for e in self._current.backups.get(other.device, ()))
+            may_have_run = was_primary or (record is None and place.term > 1)
+            if may_have_run and _may_have_volumes(other, place, names, was_primary=was_primary):
+                return None
+        return RestorePermit(slot=place.slot, term=place.term, record=record)
+
+    def _possible_holders(self, device: DeviceStatus, place: ReplicaPlace) -> list[DeviceStatus]:
+        separator = parts_of(place.slot)[1]
+        if separator == "@":
+            return []
+        devices = self._sites[device.site] if separator == "~" else self._current.statuses.values()
+        return [each for each in devices if each is not device and not each.is_revoked]
+
+    @cached_property
+    def _newest(self) -> Mapping[str, VolumeBackup]:
+        return backup_records.newest_by_volume(self._current.backups)
+
+    @cached_property
+    def _sites(self) -> Mapping[str, Sequence[DeviceStatus]]:
+        sites: dict[str, list[DeviceStatus]] = {}
+        for device in self._current.statuses.values():
+            sites.setdefault(device.site, []).append(device)
+        return sites
+
+
+def _reports_data(device: DeviceStatus, place: ReplicaPlace, names: Collection[str]) -> bool:
+    held = (each for each in device.data or () if each.role != "none" or each.hold)
+    return any(replicated.describes(each, place.slot, names) for each in held)
+
+
+def _may_have_volumes(
+    device: DeviceStatus, place: ReplicaPlace, names: Collection[str], *, was_primary: bool
+) -> bool:
+    if device.volumes is None:
+        return was_primary
+    used = (each for each in device.volumes if each.slot and each.deployment == place.deployment)
+    return any(each.volume in names for each in used)
