@@ -125,6 +125,8 @@ class StatusReporter:
         drained = self._daemon.failover.failover_loop.drained.record.released
         jobs = self._daemon.reconciler.core.runs.released_jobs(drained)
         report = structs.replace(report, volumes=stored, released_jobs=jobs)
+        if backups := self._services.backups.loaded:
+            report = structs.replace(report, backups=backups.statuses())
         if (replication := self._services.replication.loaded) is None:
             return report
         coordinator = replication.coordinator

@@ -14,6 +14,7 @@ from edge.documents.upgrades import Release, UpgradeStatus
 from edge.model import ReplicaStatus
 from node.bundles import context as bundle_context
 from node.containers.container_spec import HostSettings
+from node.containers.podman_api import PodmanApi
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
@@ -36,6 +37,7 @@ from node.uplink.hub_connection import HubConnection
 from node.uplink.hub_proxy import HubProxy
 
 if TYPE_CHECKING:
+    from node.backup.manager import BackupManager
     from node.bundles.service import BundleService
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
@@ -140,6 +142,7 @@ class ServiceRegistry:
             wakes_on=("status", "container-start", "timer"),
         )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
+        self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
         self._all: list[LazyService[OptionalService]] = [
             each for each in vars(self).values() if isinstance(each, LazyService)
@@ -299,6 +302,22 @@ class ServiceRegistry:
         loop.wakeup.set()
         return service
 
+    def _create_backups(self) -> "BackupManager":
+        from node.backup.manager import BackupManager
+        from node.backup.podman_host import PodmanResticHost
+
+        daemon = self._daemon
+        host = PodmanResticHost(
+            agent=daemon.agent,
+            api=PodmanApi(daemon.settings.podman),
+            runtime=daemon.runtime,
+            network=daemon.network,
+            host=daemon.host,
+            vault=daemon.reconciler.vault,
+        )
+        folder = daemon.agent.device.store.state
+        return BackupManager(daemon.agent, host, folder, daemon.clock, daemon.report_due.set)
+
     def _on_volumes_changed(self) -> None:
         self._daemon.reporter.report_volumes()
         self._daemon.wakeup.request_container_refresh()
@@ -374,6 +393,7 @@ class ServiceRegistry:
             reboot=self._serve_reboot,
             copies=self._create_copy_commands,
             has_copies=lambda: self.replication.loaded is not None,
+            list_backups=lambda: self.backups.loaded.list_backups() if self.backups.loaded else (),
             failure_log=self._exchange.failure_log,
             pause_folder=daemon.settings.pause_folder,
             podman_store=lambda: daemon.host_checks.disks.store,

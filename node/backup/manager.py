@@ -6,6 +6,7 @@ Its coroutines await only the `ResticHost`, so the simulator can run them withou
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -23,6 +24,9 @@ from node.backup.state import BackupStore, BackupTarget
 from node.desired.agent import Agent
 from node.device.state_files import StateFolder
 from node.lazy_service import OptionalService
+
+if TYPE_CHECKING:
+    from edge.remote.bodies import ListedBackup
 
 HASH_LENGTH = 16
 CLOCK_POLL_INTERVAL = 300.0
@@ -76,14 +80,24 @@ class BackupManager(OptionalService):
     def statuses(self) -> tuple[BackupStatus, ...]:
         return tuple(map(self._status, self._targets[:REPORTED_BACKUPS_MAX]))
 
-    def known_snapshots(self) -> Iterator[tuple[str, BackupSnapshot, bool]]:
-        """Yield each snapshot last seen, with its deployment and whether its history is another."""
+    def list_backups(self) -> Iterator["ListedBackup"]:
+        """Yield the complete snapshots that each repository had when it was last opened."""
+        from edge.remote.bodies import ListedBackup  # noqa: PLC0415 - saves memory
+
         for target in self._targets:
             state = self._store.get(target)
             record = state.last or state.expected
             for snapshot in self._store.load_listing(target):
-                is_other = record is None or snapshot.tags.history != record.history
-                yield target.deployment, snapshot, is_other
+                yield ListedBackup(
+                    id=snapshot.id,
+                    deployment=target.deployment,
+                    volumes=snapshot.tags.volumes,
+                    counter=snapshot.tags.counter,
+                    taken_at=snapshot.taken_at,
+                    revision=snapshot.tags.revision,
+                    size=snapshot.tags.size,
+                    is_other_history=record is None or snapshot.tags.history != record.history,
+                )
 
     def seconds_until_due(self, target: BackupTarget, history: str) -> float:
         """Return 0 if an upload is due, or else when to ask again."""

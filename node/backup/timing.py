@@ -6,7 +6,7 @@ from edge.rollout import crontab, windows
 from edge.runs import schedule
 
 SPREAD_MAX = 3600.0
-"""The sites' runs start within this time, or within half of the schedule's interval."""
+"""The sites' runs start within this time, or within a quarter of the schedule's interval."""
 FIRST_SPREAD_MAX = 60.0
 """Data without a backup does not wait for the schedule, and wrong settings show at once."""
 FIRST_RETRY_DELAY = 15.0
@@ -41,7 +41,7 @@ def longest_gap(backup: Backup, taken_at: float) -> float:
 
 
 def _as_job(backup: Backup, spread_max: float) -> Run:
-    spread = min(spread_max, schedule.shortest_interval(crontab.read(backup.at)) / 2)
+    spread = min(spread_max, schedule.shortest_interval(crontab.read(backup.at)) / 4)
     # On a device without the zone's data, a backup at another hour is better than none.
     zone = backup.zone if windows.is_zone(backup.zone) else "UTC"
     return Run(at=backup.at, zone=zone, spread=spread)

@@ -243,7 +243,7 @@ def build_podman_spec(
         "mounts": [
             *_bind_mounts(workload),
             *map(_workload_tmpfs, workload.tmpfs),
-            *(_tmpfs_mount(path, MASKED_PATH_MOUNT_OPTIONS) for path in masks),
+            *(tmpfs_mount(path, MASKED_PATH_MOUNT_OPTIONS) for path in masks),
             *_secret_mounts(replica, host),
             *_telemetry_mount(replica, host),
             *_file_mounts(replica, host),
@@ -345,7 +345,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     """
     size = f"size={spec['shm_size']}"
     options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
-    return _tmpfs_mount(SHM_PATH, options)
+    return tmpfs_mount(SHM_PATH, options)
 
 
 def _environment(replica: Replica, host: HostSettings) -> dict[str, str]:
@@ -536,10 +536,10 @@ def _workload_tmpfs(folder: Tmpfs) -> dict[str, Any]:
     if folder.size:
         options.append(f"size={folder.size}")
     options.append(f"mode={folder.mode or TMP_FOLDER_MODE:o}")
-    return _tmpfs_mount(folder.target, options)
+    return tmpfs_mount(folder.target, options)
 
 
-def _tmpfs_mount(target: str, options: Iterable[str]) -> dict[str, Any]:
+def tmpfs_mount(target: str, options: Iterable[str]) -> dict[str, Any]:
     return {"Type": "tmpfs", "Source": "tmpfs", "Destination": target, "Options": list(options)}
 
 

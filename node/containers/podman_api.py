@@ -110,7 +110,7 @@ class PodmanRequest(NamedTuple):
 
 
 HELPER_SUFFIX = "__"
-"""Name suffix of temporary helper containers, such as those that copy a volume."""
+"""Name suffix of temporary helper containers, such as those that copy a volume or run restic."""
 LIST_CONTAINERS_REQUEST = PodmanRequest(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
 )

@@ -224,6 +224,10 @@ class PodmanRuntime:
         spec = container_spec.build_podman_spec(replica, host, masks, devices, attachment)
         return await run_in_thread(self._create_with_volumes, spec, replica, replaces)
 
+    def create_helper(self, spec: dict[str, Any], replica: Replica) -> None:
+        """Create a helper container with a replica's secrets. This blocks."""
+        self._create(self._secrets.add_secrets_to_spec(spec, replica), ())
+
     async def reload_container_config(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
         texts = action.replica.workload.files

@@ -25,6 +25,7 @@ from edge.files import read_small_file_or_empty
 from edge.model import MIB
 from edge.model.folders import Permissions
 from node.containers import mountinfo, secret_mounts
+from node.containers.podman_api import HELPER_SUFFIX
 from node.containers.user_ids import ROOT_UID_GID, UserIds
 
 CAPACITY_BYTES = 8 * MIB
@@ -78,12 +79,17 @@ class Vault:
         self._check()
 
     def digests(self) -> dict[str, str]:
-        """Map each container to the digest of its secrets, or to "" if none are written yet."""
+        """Map each container to the digest of its secrets, or to "" if none are written yet.
+
+        Helper containers are left out, or the reconciler would wipe their secrets.
+        """
         try:
             folders = [each for each in self.root.iterdir() if each.is_dir()]
         except OSError as error:
             raise self._failure("read", error) from error
-        return {each.name: _digest_in(each) for each in folders}
+        return {
+            each.name: _digest_in(each) for each in folders if not each.name.endswith(HELPER_SUFFIX)
+        }
 
     def create_secret_folders(self, container: str, targets: Iterable[str]) -> None:
         """Create the host folders to mount for a container's secret paths (``targets``)."""

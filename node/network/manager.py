@@ -21,10 +21,11 @@ from edge.services import policy, site_dns
 from edge.services.replica_names import ReplicaNames
 from node.containers import processes
 from node.containers.actions import Stop
+from node.containers.network.network_spec import VethAttachment
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.network.veth_manager import interface_exists
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.replica import BLUE_KEY_SUFFIX
+from node.containers.replica import BLUE_KEY_SUFFIX, Replica
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import conntrack, inherited, link_monitor, nft_table, stale_connections
@@ -94,6 +95,7 @@ class NetworkManager:
         self._draining: frozenset[str] = frozenset()
         """Names of containers that are being stopped."""
         self._held: frozenset[str] = frozenset()
+        self._helpers: frozenset[str] = frozenset()
         self.before_routing: Callable[[ContainerEndpoint], None] = lambda _: None
         """Called with a container that is about to start, in time for `hold_connections`."""
         self._routes_applied = asyncio.Event()
@@ -181,6 +183,18 @@ class NetworkManager:
         self._starting[slot] = endpoint
         self._draining -= {endpoint.name}
         await self._refresh(is_fresh=True)
+
+    async def attach_helper(self, replica: Replica, name: str) -> VethAttachment | None:
+        """Prepare the network of a helper container, which may call what the replica may call."""
+        self._helpers |= {name}
+        if attachment := self._veths.attach(replica, name):
+            await self._refresh(is_fresh=True)
+        return attachment
+
+    def detach_helper(self, name: str) -> None:
+        self._helpers -= {name}
+        self._veths.detach(name)
+        self._wake_if_started()
 
     def hold_connections(self, addresses: frozenset[str]) -> None:
         """Delay new TCP connections to exactly these containers, except the daemon's own."""
@@ -446,6 +460,7 @@ class NetworkManager:
             published=(*self._starting.values(), *started),
             healthy=healthy - self._draining,
             held=self._held,
+            helpers=self._helpers,
             floating_address=self._floating_address,
             allowed=allowed,
             internal=self._internal,

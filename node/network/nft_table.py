@@ -80,6 +80,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The ports that each local workload serves to permitted callers at this site."""
     on_network: Collection[tuple[str, str]] = ()
     """The local workloads that permitted callers may call on every port."""
+    helpers: frozenset[str] = frozenset()
+    """The names of the containers that run restic. They serve nothing, and are never internal."""
     internal: Collection[tuple[str, str]] = ()
     """The local workloads that may connect only to other workloads."""
     function_ports: Collection[FunctionPort] = ()
@@ -248,7 +250,7 @@ def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Itera
     """Yield what a container may connect to."""
     key = endpoint.workload_key
     address = endpoint.address
-    if key in state.internal:
+    if key in state.internal and endpoint.name not in state.helpers:
         yield "internal", f'"tt{veth.last_ipv4_octet(address)}"', ""
     neighbours = set()
     for name in state.allowed.get(key, ()):

@@ -33,6 +33,7 @@ from node.containers.actions import (
     required_pulls,
 )
 from node.containers.container_spec import HostSettings
+from node.containers.podman_api import HELPER_SUFFIX
 from node.containers.processes import ExitWatcher
 from node.containers.replica import Container, Replica, backup_helpers
 from node.containers.runtime import Runtime
@@ -377,7 +378,8 @@ class Reconciler(Struct, kw_only=True):
 
     async def _kill_orphans(self) -> None:
         """Kill containers that Podman has lost, which may still hold ports."""
-        running = processes.find_conmons(f"{container_spec.TUTTI_PREFIX}-")
+        conmons = processes.find_conmons(f"{container_spec.TUTTI_PREFIX}-")
+        running = [e for e in conmons if not e.name.endswith(HELPER_SUFFIX)]  # those are not listed
         try:
             snapshot = await self.runtime.list_containers_and_images(())
         except EdgeError:

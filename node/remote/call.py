@@ -9,6 +9,7 @@ from typing import Protocol
 from edge.errors import ConfigError, TrustError
 from edge.remote import bodies
 from edge.remote.bodies import (
+    ListedBackup,
     ListedPoint,
     ListedVolume,
     MatchedFiles,
@@ -84,6 +85,7 @@ class HandlerContext:
     """The file with the log of the last failed upgrade."""
     require_report: Callable[[], None] = lambda: None
     """Has the status and the events sent now, also those that would wait for a summary."""
+    list_backups: Callable[[], Iterable[ListedBackup]] = tuple
     pause_folder: Path | None = None
     """The folder that is locked while containers are paused for a snapshot."""
     podman_store: Callable[[], str] = str

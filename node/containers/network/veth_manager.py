@@ -76,6 +76,11 @@ class VethManager:
         endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
+    def detach(self, name: str) -> None:
+        """Free the address and files of a helper container, which no listing has."""
+        self._addresses.taken.pop(name, None)
+        _remove(self.folder / name)
+
     def write_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
         """Update a container's changed network files in place; raises `OSError`.
 

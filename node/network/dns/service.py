@@ -58,13 +58,14 @@ class DnsService:
         """
         self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
         upstream = upstream_args()
+        helpers = (each for each in state.endpoints if each.name in state.helpers)
         configs = {
             each.name: upstream
             + records.container_dns_args(
                 *self._names[each.name],
-                is_internal=each.workload_key in state.internal,
+                is_internal=each.workload_key in state.internal and each.name not in state.helpers,
             )
-            for each in state.published
+            for each in (*state.published, *helpers)
             if each.address and each.name in self._names
         }
         conflict = "" if lan is None else await self._port_conflict(state)

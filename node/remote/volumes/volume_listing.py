@@ -47,6 +47,11 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     listing = VolumeListing(
         volumes=tuple(volumes),
         points=tuple(e for e in points if call.may_access_volume(e.deployment, e.volume)),
+        backups=tuple(
+            backup
+            for backup in context.list_backups()
+            if all(call.may_access_volume(backup.deployment, e) for e in backup.volumes or ("",))
+        ),
         now=time.time(),
     )
     await stream.send(msgspec.json.encode(listing))

@@ -1,0 +1,130 @@
+"""Real restic: the program, an image for labs, and rclone's REST and S3 servers."""
+
+import base64
+import hashlib
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Self
+
+from edge.lab.registry import images
+from edge.manifest.backups import DEFAULT_IMAGE
+from tests.support.labs import Lab, wait
+
+S3_KEY = "tutti-key"
+S3_SECRET = "tutti-secret-key"
+S3_LOGIN = {"AWS_ACCESS_KEY_ID": S3_KEY, "AWS_SECRET_ACCESS_KEY": S3_SECRET}
+
+
+def program(name: str) -> Path:
+    """Return restic or rclone as ./dev has installed it. Both are statically linked."""
+    path = Path(sys.prefix, "bin", name)
+    assert path.exists(), f"{path} is missing: run this test with `./dev integration-long`"
+    return path
+
+
+def push_image(lab: Lab) -> None:
+    """Provide the default backup image. Like the official one, it has restic and a shell."""
+    root = lab.folder / "restic-image"
+    (root / "bin").mkdir(parents=True)
+    shutil.copy(program("restic"), root / "bin/restic")
+    shutil.copy("/bin/busybox", root / "bin/sh")
+    config = images.LabImageConfig(command=(), environment={"PATH": "/bin"})
+    images.build_and_push(lab.layout, root, DEFAULT_IMAGE, config)
+    shutil.rmtree(root)
+
+
+def run(
+    repository: str | Path,
+    password: str,
+    *arguments: str,
+    env: Mapping[str, str] = {},
+    code: int | None = 0,
+) -> subprocess.CompletedProcess[str]:
+    """Run plain restic on an address, or on a server's folder. ``code`` None allows any."""
+    settings = {"RESTIC_REPOSITORY": str(repository), "RESTIC_PASSWORD": password, **env}
+    command = (program("restic"), "--no-cache", *arguments)
+    done = subprocess.run(command, env=settings, capture_output=True, text=True, check=False)
+    assert code in {None, done.returncode}, done.stderr
+    return done
+
+
+def snapshots(repository: str | Path, password: str) -> list[dict[str, Any]]:
+    return json.loads(run(repository, password, "snapshots", "--no-lock", "--json").stdout)
+
+
+@dataclass
+class BackupServer:
+    """Serves the repositories in ``folder`` inside a `with` block, or from `start` to `stop`."""
+
+    folder: Path
+    host: str = "127.0.0.1"
+    """For a lab: ``lab.layout.host_address``."""
+    is_s3: bool = False
+    """The login is then `S3_LOGIN`."""
+    logins: Mapping[str, str] = field(default_factory=dict)
+    """REST user → password. Each user reaches only the paths that begin with the user's name."""
+    is_append_only: bool = False
+    port: int = 0
+    _process: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.stop()
+
+    def url(self, path: str) -> str:
+        return f"{'s3' if self.is_s3 else 'rest'}:http://{self.host}:{self.port}/{path}"
+
+    def snapshot_ids(self, path: str) -> set[str]:
+        """List a repository's snapshots without running restic."""
+        return {each.name for each in (self.folder / path / "snapshots").glob("[0-9a-f]" * 64)}
+
+    def start(self) -> None:
+        self.folder.mkdir(parents=True, exist_ok=True)
+        if not self.port:
+            with socket.create_server((self.host, 0)) as free:
+                self.port = free.getsockname()[1]
+        address = f"--addr={self.host}:{self.port}"
+        command = (program("rclone"), "serve", *self._options(), address, "--config=", self.folder)
+        with self.folder.with_suffix(".log").open("ab") as log:
+            self._process = subprocess.Popen(command, stderr=log, env={"PATH": os.defpath})
+        try:
+            wait(self._is_listening, "the backup server")
+        except BaseException:
+            self.stop()
+            raise
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
+
+    def _options(self) -> list[str]:
+        """Caches are off, because tests change the server's files."""
+        if self.is_s3:
+            return ["s3", f"--auth-key={S3_KEY},{S3_SECRET}", "--dir-cache-time=0s"]
+        options = ["restic", "--cache-objects=false", f"--append-only={self.is_append_only}"]
+        if self.logins:
+            file = self.folder.with_suffix(".htpasswd")
+            file.write_text("".join(_htpasswd_line(*each) for each in self.logins.items()))
+            options += ["--private-repos", f"--htpasswd={file}"]
+        return options
+
+    def _is_listening(self) -> bool:
+        with socket.socket() as client:
+            return client.connect_ex((self.host, self.port)) == 0
+
+
+def _htpasswd_line(user: str, password: str) -> str:
+    digest = hashlib.sha1(password.encode(), usedforsecurity=False).digest()
+    return f"{user}:{{SHA}}{base64.b64encode(digest).decode()}\n"
