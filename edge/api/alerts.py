@@ -42,6 +42,7 @@ OriginalAlertKind = Literal[
 AlertKind = Literal[
     OriginalAlertKind,
     "volume-vanished",
+    "data-lost",
     "device-degraded",
     "broker-unreachable",
     "address-conflict",
@@ -56,7 +57,14 @@ AlertKind = Literal[
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(
-    {"workload-down", "device-gone", "hub-write-failed", "data-left-behind", "volume-vanished"}
+    {
+        "workload-down",
+        "device-gone",
+        "hub-write-failed",
+        "data-left-behind",
+        "data-lost",
+        "volume-vanished",
+    }
 )
 
 

@@ -77,6 +77,22 @@ class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
     lineage: tuple[EpochStatusRow, ...] = ()
 
 
+class LostVolume(Struct, frozen=True, kw_only=True):
+    """A volume whose data was only on a device that has been revoked."""
+
+    deployment: str
+    volume: str
+    slot: Annotated[str, doc("the replica that used the volume")]
+    node: Annotated[str, doc("the name of the revoked device")]
+    from_image: Annotated[bool, doc("whether the volume was for an image's VOLUME path")] = False
+
+
+class LostVolumes(Struct, frozen=True, kw_only=True):
+    """The losses that a request has ended."""
+
+    volumes: tuple[LostVolume, ...] = ()
+
+
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     """A device's status as the hub's API returns it.
 
@@ -133,6 +149,9 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     handovers: Annotated[
         tuple[HandoverRow, ...] | None, doc("recent moves of data; null if they are not recorded")
     ] = None
+    lost_volumes: Annotated[
+        tuple[LostVolume, ...], doc("the lost data of replicas that are now on this device")
+    ] = ()
     cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
     problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()

@@ -63,6 +63,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "damaged": EventKind(
         "both", "The hub or a device found that some of its own stored state is corrupt."
     ),
+    "loss-closed": EventKind("hub", "An operator restored a lost volume, or accepted its loss."),
     "data-left-behind": EventKind("hub", "A replica moved without its volumes."),
     "dead": EventKind("device", "An unresponsive neighbouring device was declared dead."),
     "disconnected": EventKind("hub", "The hub lost the connection to its broker."),

@@ -16,6 +16,7 @@ from edge.health import (
     expiry,
     hubs,
     jobs,
+    lost_volumes,
     replicas,
     rollouts,
     secrets,
@@ -65,6 +66,7 @@ _CHECKS = (
     replicas.check_states,
     replicas.check_conditions,
     replicas.check_restarts,
+    lost_volumes.check_losses,
     volumes.check_lost_data,
     volumes.check_replication,
     volumes.check_diverged,
@@ -77,7 +79,14 @@ _CHECKS = (
     hubs.check_rejections,
 )
 _RECOMPUTED_ALERTS = frozenset(
-    {"data-left-behind", "volume-vanished", "device-degraded", "work-unplaced", "job-failed"}
+    {
+        "data-left-behind",
+        "data-lost",
+        "volume-vanished",
+        "device-degraded",
+        "work-unplaced",
+        "job-failed",
+    }
 )
 """Every view finds all subjects of these alerts itself, so any other subject has recovered."""
 

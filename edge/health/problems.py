@@ -137,6 +137,7 @@ class Kind(Enum):
     METRICS_DROPPED = _Names("metrics", "metrics-dropped")
     METRICS_DELAYED = _Names("hub", "metrics-delayed")
 
+    VOLUME_LOST = _Names("volumes", "data-lost")
     VOLUME_VANISHED = _Names("volumes", "volume-vanished")
     VOLUME_LEFT_BEHIND = _Names("volumes", "data-left-behind")
     VOLUME_DIVERGED = _Names("volumes", "data-left-behind")

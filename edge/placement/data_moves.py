@@ -14,7 +14,7 @@ from edge import control_labels
 from edge.control_labels import MOVE_ALL, MOVE_WITHOUT_FAILOVER
 from edge.model import VolumeStatus, Workload
 from edge.model.replication import DataStatus, Replicate
-from edge.names import LABEL_MAX, NodeName, Slot
+from edge.names import LABEL_MAX, NodeName, Slot, workload_of
 from edge.placement import colocation, volumes
 from edge.placement.colocation import Request
 from edge.placement.filters import Ask
@@ -100,6 +100,23 @@ def diverged_volume_name(volume: str, number: int) -> str:
     """Return the name under which the losing side of a split keeps a volume."""
     suffix = f"-diverged-{number}"
     return volume[: LABEL_MAX - len(suffix)].rstrip("-") + suffix
+
+
+def backup_names(deployment: Request | None, volume: VolumeStatus) -> frozenset[str]:
+    """Return the names under which a volume's backups are recorded; none without ``backup``.
+
+    A volume for an image's ``VOLUME`` path is stored with the named volumes of its unit.
+    """
+    if deployment is None:
+        return frozenset()
+    for owner in (each for each in deployment.workloads if each.backup):
+        unit = replicated_workloads(deployment, owner)
+        names = volumes.all_named_volumes(unit)
+        if volume.volume in names:
+            return frozenset({volume.volume})
+        if volume.from_image and any(each.name == workload_of(volume.slot) for each in unit):
+            return names
+    return frozenset()
 
 
 def is_diverged_volume(volume: str) -> bool:

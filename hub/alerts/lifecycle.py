@@ -27,7 +27,7 @@ from hub.alerts.models import Alert, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
 """Seconds that a problem must be absent before its alert ends; twice a device's reboot time."""
-IMMEDIATELY_RESOLVED_KINDS = frozenset({"image-missing", "metric-limit"})
+IMMEDIATELY_RESOLVED_KINDS = frozenset({"data-lost", "image-missing", "metric-limit"})
 """Problems that cannot flap, so their alerts end without `RESOLVE_DELAY`."""
 SENSOR_KINDS = frozenset({"metric-limit", "metric-missing"})
 ALERT_GROUPING_WINDOW = 600.0
@@ -65,6 +65,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
         "edgectl doctor",
     ),
     "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
+    "data-lost": ("volumes were lost with revoked devices", "edgectl doctor"),
     "volume-vanished": ("volumes lost all of their files", "edgectl doctor"),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),

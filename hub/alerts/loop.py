@@ -53,7 +53,7 @@ STARTUP_KINDS = HUB_ALERTS | {
     "metric-limit",
 }
 """Alerts that do not mistake a device that has yet to reconnect for a failure."""
-VOLUME_KINDS = frozenset({"data-left-behind", "volume-vanished"})
+VOLUME_KINDS = frozenset({"data-left-behind", "data-lost", "volume-vanished"})
 """Alerts that can start that early too, but not resolve: a missing report may hide a volume."""
 DOCUMENT_KINDS = frozenset({"certificate-ending", "secret-unsealed"})
 """Alerts that follow from stored documents, so they can resolve before devices reconnect."""

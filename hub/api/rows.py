@@ -145,6 +145,7 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         features=device.features,
         data=_data_rows(device.data),
         tails=_tails(device),
+        lost_volumes=view.lost_volumes.get(device.device, ()),
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
     )
 

@@ -21,7 +21,7 @@ from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.autoscaling import autoscaler
 from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
-from hub.fleet import devices
+from hub.fleet import devices, lost_volumes
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
 from hub.fleet.revisions import RevisionSet
 from hub.placement import assignments, drains, offline_sites, remounts, site_plans, takeovers
@@ -70,6 +70,8 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehindVolume] = ()
     """Volumes that stay on a device although their replica is assigned to another device."""
+    losses: lost_volumes.LossLog | None = None
+    """The volumes that were lost with revoked devices, if they changed and must be stored."""
     upgrade: UpgradePlan = field(default_factory=UpgradePlan)
 
     @property
@@ -139,6 +141,7 @@ def compute_scheduling_decision(
         placement=placed,
         former_slots=former,
         left_behind=orphaned,
+        losses=lost_volumes.update_log(state.losses, state.ledger, state.reports, state.backups),
         scales=scaled,
         plan=plan,
         site_plans=site_plans.build_failover_plans(failover_input, now),
@@ -190,6 +193,7 @@ def apply_scheduling_decision(
     state.placement = decision.placement
     state.former_slots = decision.former_slots
     state.left_behind = decision.left_behind
+    state.losses = decision.losses or state.losses
     state.is_handing_over = decision.plan.is_handing_over
     before = state.upgrade_plan.progress
     after = decision.upgrade.progress

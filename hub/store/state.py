@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import decoding, model
+from edge.api.nodes import LostVolume
 from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report, kinds
 from edge.names import NodeName, Slot
 from edge.placement import Placement
@@ -20,11 +21,12 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Accepted, Known, Ledger, Refused, judge, succession
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.autoscaling.autoscaler import AutoscalerStatuses
-from hub.fleet import backup_records, devices, neighbours
+from hub.fleet import backup_records, devices, lost_volumes, neighbours
 from hub.fleet.backup_records import BackupsByDevice, VolumeBackup
 from hub.fleet.devices import DevicePresence, DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
+from hub.fleet.lost_volumes import LossLog
 from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
 from hub.keys.enrolment import IssuedCertificate
@@ -92,6 +94,8 @@ class FleetView(Struct, frozen=True, kw_only=True):
     left_behind: Sequence[LeftBehindVolume] = ()
     """Volumes that stay on a device although their replica is assigned to another device."""
     backups: BackupsByDevice = field(default_factory=dict)
+    lost_volumes: Mapping[str, tuple[LostVolume, ...]] = field(default_factory=dict)
+    """By the ID of the device that now has their replicas."""
     lapsed: LapsedRevisions = field(default_factory=dict)
 
     def join_time(self, device: DeviceStatus) -> float:
@@ -151,6 +155,7 @@ class HubState(Struct, kw_only=True):
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehindVolume] = ()
     """Volumes that stay on a device although their replica is assigned to another device."""
+    losses: LossLog = LossLog()
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)
     """See `CurrentPlacement.lease_ends`. It is not stored, so a new leader waits again."""
     in_transit: frozenset[Slot] = frozenset()
@@ -252,6 +257,7 @@ class HubState(Struct, kw_only=True):
             rotations=self.rotations,
             former_slots=self.former_slots,
             left_behind=self.left_behind,
+            lost_volumes=lost_volumes.losses_by_device(self.losses, self.ledger, self.assignments),
             backups=self.backups,
             lapsed=find_lapsed_revisions(self.placed, self.ledger, self.cache.history, now),
         )
@@ -393,6 +399,7 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
         _replay_report(state, row)
         if backups := row.backups and decoding.try_decode(row.backups, tuple[VolumeBackup, ...]):
             state.backups[row.device] = backups
+    state.losses = lost_volumes.load_log(snapshot.meta, state.ledger)
     state.slot_owners = dict(snapshot.slot_owners)
     finished_runs = snapshot.meta.get(FINISHED_RUNS_META_KEY, "")
     state.finished_runs = decoding.try_decode(finished_runs, dict[Slot, int]) or {}

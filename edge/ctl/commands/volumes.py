@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from edge.ctl.commands.accept_loss import accept_loss
 from edge.ctl.commands.shared import backups
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
@@ -41,6 +42,9 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     opts.print_result(listing, table.format_volumes(listing, fleet.now()))
     for node, why in listing.unheard.items():
         terminal.print_message(f"the volumes of {node} are not listed: {why}")
+
+
+manage_volumes.add_command(accept_loss)
 
 
 @manage_volumes.command()
@@ -212,6 +216,8 @@ def promote(  # noqa: PLR0913 - one for each option
             prepared = volumes_replace.prepare_version(fleet, request, node, version)
         volumes_promote.confirm(prepared.notes, f"promote {name}", is_yes=yes)
         volumes_promote.promote(fleet, prepared, timeout)
+        if version is not None or empty:
+            backups.end_loss_alert(fleet, prepared.request, prepared.node)
 
 
 @manage_volumes.command()

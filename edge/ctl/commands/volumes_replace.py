@@ -125,6 +125,7 @@ def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> N
         terminal.print_message(f"if `edgectl volumes` lists {leftover}, the archive is not in use")
         raise
     terminal.print_message(f"restored {volume.title} on {row.node} from {archive}")
+    backups.end_loss_alert(fleet, volume, row.node)
 
 
 def _find_unit(fleet: Fleet, volume: VolumeRequest, node_name: str) -> _Unit:

@@ -367,6 +367,9 @@ class HubClient:
         reply = self._send("DELETE", f"/v1/series?{urlencode(filters)}", None)
         return _decode(reply, SeriesPage).series
 
+    def forget_lost_volume(self, node: str, deployment: str, volume: str) -> None:
+        self._send("DELETE", f"/v1/nodes/{node}/lost-volumes/{deployment}/{volume}", None)
+
     def last_events(self) -> tuple[Event, ...]:
         """Return the most recent events, oldest first."""
         recent: tuple[Event, ...] = ()

@@ -107,10 +107,18 @@ def restore_volume(
     )
     upload_archive(fleet, node, request, source, exclude)
     terminal.print_message(f"restored {volume.title} on {node} from {source}")
+    end_loss_alert(fleet, volume, node)
     if needs_promotion:
         command = f"edgectl volumes promote {volume.reference}@{node}"
         terminal.print_message(f"once all its volumes are restored, start from them: {command}")
         terminal.print_message("newer data on other devices is then set aside")
+
+
+def end_loss_alert(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
+    """Notify the hub that a volume is restored, if it was lost with a revoked device."""
+    losses = (e for row in fleet.snapshot.nodes() if row.name == node for e in row.lost_volumes)
+    if any((e.deployment, e.volume) == (volume.deployment, volume.volume) for e in losses):
+        fleet.hub.forget_lost_volume(node, volume.deployment, volume.volume)
 
 
 def check_archive(source: Path) -> set[str]:

@@ -1,0 +1,21 @@
+"""Volumes that were lost together with a revoked device."""
+
+from collections.abc import Iterator
+
+from edge.health.problems import Kind, Problem, deployment_subject
+from edge.health.rows import FleetRows
+
+
+def check_losses(rows: FleetRows) -> Iterator[Problem]:
+    for device in rows.devices.values():
+        losses = {f"{each.deployment}/{each.volume}": each for each in device.lost_volumes}
+        for volume, loss in losses.items():
+            name = f"{volume}@{device.name}"
+            summary = (
+                f"the data of {name} was lost with the revoked device {loss.node};"
+                f" to go on without it, run `edgectl volumes accept-loss {name}`"
+            )
+            has_volume = any(f"{e.deployment}/{e.volume}" == volume for e in device.volumes or ())
+            advice = f"edgectl volumes restore FILE {name}{' --replace' if has_volume else ''}"
+            subject = deployment_subject(name, device.site)
+            yield Problem(Kind.VOLUME_LOST, subject, "error", summary, advice)

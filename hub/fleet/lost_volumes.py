@@ -1,0 +1,137 @@
+"""Finds the volumes that were lost with a revoked device, from the devices' last reports.
+
+Each revocation is examined once, because later reports no longer show who had a copy at that time.
+A loss is remembered until an operator restores the volume, accepts the loss or stops using it.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from msgspec import Struct, json
+
+from edge import decoding
+from edge.api.nodes import LostVolume
+from edge.documents import Assignment, Report
+from edge.model import VolumeStatus
+from edge.names import deployment_of, parts_of
+from edge.placement import data_moves, replicated, volumes
+from edge.trust import Ledger
+from hub.fleet.backup_records import BackupsByDevice, volume_key
+from hub.fleet.devices import ReceivedReport
+
+META_KEY = "lost-volumes"
+REMEMBERED_MAX = 4096  # those of a closed site are never restored or accepted
+
+
+class LossLog(Struct, frozen=True):
+    """The losses that are neither restored nor accepted."""
+
+    examined: frozenset[str] = frozenset()
+    """The IDs of the revoked devices whose losses have been determined."""
+    volumes: tuple[LostVolume, ...] = ()
+
+    def encode(self) -> dict[str, str]:
+        """Return the entry for the database's metadata table."""
+        return {META_KEY: json.encode(self, order="deterministic").decode()}
+
+    def without(self, ended: Collection[LostVolume]) -> "LossLog":
+        return LossLog(self.examined, tuple(each for each in self.volumes if each not in ended))
+
+
+def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
+    """Without a stored log, ignore the revocations that an older hub has handled."""
+    stored = decoding.try_decode(meta.get(META_KEY, ""), LossLog)
+    return stored or LossLog(frozenset(filter(ledger.is_revoked, ledger.members)))
+
+
+def update_log(
+    log: LossLog, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
+) -> LossLog | None:
+    """Return the log after new revocations and deletions, or None if it is unchanged."""
+    revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
+    new = (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports, backups))
+    current = [e for e in dict.fromkeys((*log.volumes, *new)) if e.deployment in ledger.deployments]
+    updated = LossLog(log.examined | revoked, tuple(current[-REMEMBERED_MAX:]))
+    return None if updated == log else updated
+
+
+def losses_by_device(
+    log: LossLog, ledger: Ledger, assignments: Mapping[str, Assignment]
+) -> dict[str, tuple[LostVolume, ...]]:
+    """Return the losses by the ID of the device that now has their replicas."""
+    by_slot: dict[str, list[LostVolume]] = {}
+    for loss in log.volumes:
+        for slot in _current_slots(loss, ledger):
+            by_slot.setdefault(slot, []).append(loss)
+    if not by_slot:
+        return {}
+    return {
+        device: tuple(dict.fromkeys(e for r in each.replicas for e in by_slot.get(r.slot, ())))
+        for device, each in assignments.items()
+        if not ledger.is_revoked(device)
+    }
+
+
+def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:
+    """Return the replicas that would mount a volume now, even after a workload was renamed."""
+    if loss.from_image:
+        return [loss.slot]
+    deployment = ledger.deployments.get(loss.deployment)
+    owners = (
+        volumes.workloads_owning_volume(deployment.workloads, loss.volume) if deployment else ()
+    )
+    _, separator, suffix = parts_of(loss.slot)
+    return [f"{loss.deployment}/{each.name}{separator}{suffix}" for each in owners]
+
+
+def _find_losses(
+    device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
+) -> Iterator[LostVolume]:
+    report = reports[device].report
+    survivors = [each.report for key, each in reports.items() if not ledger.is_revoked(key)]
+    # A replica that had left the device no longer depended on the volumes there.
+    departed = {replica.slot for each in survivors for replica in each.replicas}
+    departed -= {replica.slot for replica in report.replicas}
+    used = (e for e in report.volumes or () if e.slot and e.slot not in departed and not e.replaced)
+    originals = {(each.deployment, each.volume): each for each in used}
+    copies = {(each.deployment, each.volume): each for each in _replicated_volumes(report, ledger)}
+    for volume in (copies | originals).values():
+        if not (_has_copy(volume, survivors) or _has_backup(volume, ledger, backups)):
+            yield LostVolume(
+                deployment=volume.deployment,
+                volume=volume.volume,
+                slot=volume.slot,
+                from_image=volume.from_image,
+                node=report.node,
+            )
+
+
+def _replicated_volumes(report: Report, ledger: Ledger) -> Iterator[VolumeStatus]:
+    """Yield the volumes of which a device has the original or a copy, perhaps the last one."""
+    for status in (each for each in report.data if each.role in {"primary", "copy"}):
+        slot = status.slots[0]
+        if deployment := ledger.deployments.get(deployment_of(slot)):
+            names = replicated.replicated_volumes(deployment, slot).intersection(status.volumes)
+            for name in sorted(names):
+                yield VolumeStatus(deployment=deployment.name, volume=name, slot=slot)
+
+
+def _has_copy(volume: VolumeStatus, reports: Iterable[Report]) -> bool:
+    return any(
+        volume.slot in status.slots or _covers(status.slots[0], status.volumes, volume)
+        for report in reports
+        for status in report.data
+        if status.role in {"primary", "copy"}
+    )
+
+
+def _has_backup(volume: VolumeStatus, ledger: Ledger, backups: BackupsByDevice) -> bool:
+    """Return whether a replacement restores a volume before it starts."""
+    names = data_moves.backup_names(ledger.deployments.get(volume.deployment), volume)
+    keys = {volume_key(volume.slot, name) for name in names}
+    return any(e.record and e.volume in keys for kept in backups.values() for e in kept)
+
+
+def _covers(slot: str, names: Collection[str], volume: VolumeStatus) -> bool:
+    """Return whether a unit has this site's or device's instance of a volume."""
+    is_same_instance = parts_of(slot)[1:] == parts_of(volume.slot)[1:]
+    return is_same_instance and deployment_of(slot) == volume.deployment and volume.volume in names

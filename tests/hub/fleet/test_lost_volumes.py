@@ -1,0 +1,78 @@
+"""A volume is reported as lost when the last device that has its data is revoked."""
+
+import pytest
+
+from hub.fleet import lost_volumes
+from tests.hub.placement.test_replicated_data import DB, Site
+from tests.support import builders
+from tests.support.builders import NOW
+from tests.support.health import detected
+from tests.support.stateful import Fleet, database
+
+
+def revoke(fleet, *nodes):
+    ids = tuple(fleet.devices[each].id for each in nodes)
+    fleet._sign(builders.revocation(len(nodes), devices=ids))  # noqa: SLF001 - a growing list
+
+
+def alerts(fleet):
+    return [each.subject for each in detected(fleet.state, now=NOW) if each.kind == "data-lost"]
+
+
+@pytest.fixture
+def fleet():
+    fleet = Fleet()
+    fleet.deploy(database())
+    return fleet
+
+
+def test_the_alert_follows_the_replica_through_a_rename_until_the_deletion(fleet):
+    revoke(fleet, "n1")
+    expected = [f"notes/data@{fleet.where(DB)[-1]}"]
+    assert alerts(fleet) == expected
+    fleet.deploy(database("postgres"))
+    assert alerts(fleet) == expected
+    fleet.delete()
+    fleet.deploy(database())
+    assert alerts(fleet) == []
+
+
+def test_an_accepted_loss_is_not_found_again_after_a_restart(fleet):
+    revoke(fleet, "n1")
+    log = fleet.state.losses
+    fleet.state.losses = lost_volumes.load_log(
+        log.without(log.volumes).encode(), fleet.state.ledger
+    )
+    fleet.settle()
+    assert alerts(fleet) == []
+
+
+def test_an_upgraded_hub_ignores_earlier_revocations(fleet):
+    revoke(fleet, "n1")
+    fleet.state.losses = lost_volumes.load_log({}, fleet.state.ledger)
+    fleet.settle()
+    assert alerts(fleet) == []
+
+
+def test_a_retired_device_takes_its_own_replica_along():
+    fleet = Fleet()
+    fleet.node("n1", labels={"role": "till"})
+    fleet.deploy(database(every="role=till"))
+    revoke(fleet, "n1")
+    assert fleet.state.losses.volumes
+    assert alerts(fleet) == []
+
+
+def test_a_volume_that_its_replica_had_left_is_no_loss(fleet):
+    fleet.claims["n2"] = (builders.status(DB, 1),)
+    revoke(fleet, "n1")
+    assert alerts(fleet) == []
+
+
+@pytest.mark.parametrize("order", [("n1", "n3"), ("n3", "n1")])
+def test_replicated_data_is_lost_only_with_its_last_copy(order):
+    site = Site()
+    revoke(site, order[0])
+    assert site.state.losses.volumes == ()
+    revoke(site, *order)
+    assert alerts(site) == ["notes/data@n2"]
