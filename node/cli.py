@@ -31,6 +31,7 @@ from edge.joinfile import JoinFile
 from node import settings, status
 from node.device import systemd
 from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device_state
+from node.device.store import WIPE_FILE_NAME
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 
@@ -170,10 +171,25 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
     with lock_state_folder(config.state):
         # Notify before enrolment, which can take hours, or systemd would time out.
         systemd.notify("READY=1")
+        if _is_wipe_pending(config):
+            from node import wipe
+
+            wipe.run(config)
         device = (_open_unattended if options.unattended else _open_enrolled)(options, config)
         from node import daemon
 
-        return daemon.run(device, config, _start_time())
+        code = daemon.run(device, config, _start_time())
+        if _is_wipe_pending(config):
+            _reexec()
+        return code
+
+
+def _is_wipe_pending(config: Settings) -> bool:
+    if not (config.state / WIPE_FILE_NAME).exists():
+        return False
+    from node import wipe
+
+    return wipe.is_pending(config)
 
 
 def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
@@ -247,7 +263,7 @@ def _start_time() -> float:
 
 
 def _reexec() -> NoReturn:
-    """Re-execute this command, to free the memory that enrolment used."""
+    """Re-execute this command, to free the memory of an enrolment, or to begin a wipe."""
     command = [sys.executable, *sys.orig_argv[1:]]
     os.environ[ENROLLED_AT_ENV_VAR] = str(time.clock_gettime(time.CLOCK_BOOTTIME))
     os.execv(sys.executable, command)  # noqa: S606 - this same program

@@ -25,6 +25,7 @@ from node.desired.wakeup import Wakeup
 from node.device import devfs, facts, journal, systemd
 from node.device.cdi_watcher import CdiWatcher
 from node.device.device import Device
+from node.device.store import WIPE_FILE_NAME
 from node.device.wallclock import ClockJumpDetector
 from node.disk.monitor import DiskMonitor
 from node.failover import restarts
@@ -83,6 +84,7 @@ class _Daemon:
         self.agent = Agent(
             device=device,
             evicted=self.disks.evicted,
+            is_wiped=device.store.state.exists(WIPE_FILE_NAME),
             journal=journal.load(settings.state / status.EVENTS_FILE),
             facts=facts.collect_facts(settings.state),
             detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),

@@ -60,6 +60,8 @@ class Agent:
     given_up: set[str] = field(default_factory=set)
     """Replicas that an operator removed here, and that the failover loop must still release."""
     image_ids: ImageIdCache = field(init=False)
+    is_wiped: bool = False
+    """A wiped device ignores all documents, or it would fetch its secrets and replicas again."""
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
     rollouts: RolloutManager = field(init=False)
@@ -92,6 +94,9 @@ class Agent:
         self.assigned = {place.slot: place for place in store.read_assigned_replicas()}
         self.rollouts = RolloutManager(device=self.device, emit_event=emit)
         self.rollouts.load()
+        if self.is_wiped:
+            advice = f"edgectl node revoke {self.device.name} --wipe"
+            self.problems.report("wiped", "an operator ordered a wipe, so it runs nothing", advice)
         for name in store.damaged:
             emit("damaged", name, "corrupt file moved to damaged/; the hub will resend it")
         for name in store.repaired:
@@ -118,6 +123,8 @@ class Agent:
 
         With ``has_more``, the desired state is left for the next batch to recompute.
         """
+        if self.is_wiped:
+            return False
         self.handle_clock_jump()  # it may jump back before the next periodic check
         result = self.receiver.receive(payload, self.revisions)
         if result is None:

@@ -38,6 +38,8 @@ from edge.trust.ledger import root_fingerprint
 from edge.units import MIB
 from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
 
+WIPE_FILE_NAME = "wipe.json"
+"""An operator's order to wipe this device, and then its result (`node.wipe`)."""
 MAX_STATE_FILE_BYTES = 4 * MIB
 MAX_HEADS_FILE_BYTES = 64 * MIB  # about 400,000 documents, including deleted ones
 

@@ -27,6 +27,7 @@ from node.remote import (
     ping_handler,
     port_forward_handler,
     restart_handler,
+    wipe_handler,
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
@@ -109,6 +110,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "volumes": HandlerSpec(
             serve=volume_listing.list_volumes, targets_container=False, filters_by_scope=True
         ),
+        "wipe": HandlerSpec(serve=wipe_handler.serve, targets_container=False),
     }
 )
 """The handler of each remote call, by the call's name."""

@@ -103,6 +103,7 @@ RELEASE_PARTS = {
             "hubs_lab::status_doctor_and_events_show_the_leader",
             "hubs_lab::follower_replaces_a_lost_leader[kill-boot]",
             "node_replace",
+            "wipe",
             "two_sites",
             "each_site",
             "floating_address::idle_client_is_reset_and_served_again_without_the_hub",

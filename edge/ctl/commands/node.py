@@ -8,7 +8,11 @@ from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.actions import devices as device_actions
 from edge.ctl.commands.node_replace import replace_node
-from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
+from edge.ctl.commands.shared.revocation_advice import (
+    fetch_advice_input,
+    print_data_loss,
+    print_revocation_advice,
+)
 from edge.ctl.deploy.previews import evictions
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -228,15 +232,32 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
 
 @node.command()
 @node_names_argument
+@click.option(
+    "--wipe",
+    is_flag=True,
+    help="First delete Tutti's containers, volumes, images and secrets from the online devices.",
+)
 @yes_option
 @global_options
-def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
+def revoke(opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, yes: bool) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
 
-    A revoked device can still read the secrets that it received, so rotate those secrets.
+    A revoked device keeps its data, which Tutti can no longer reach. It can still read the secrets
+    that it received, so rotate those secrets.
+
+    With --wipe, the devices are revoked only when all of them have confirmed the wipe.
     """
+    from edge.ctl.actions import wipes
+
     with open_fleet(opts.context) as fleet:
         devices = _device_ids(fleet, names)
+        if wipe:
+            wipes.check_can_wipe(fleet, devices)
+        if print_data_loss(fleet, devices.values()) and not wipe:
+            terminal.print_message(
+                "warning: this data and the images stay on the disk, and edgectl cannot delete"
+                " them after the revocation; --wipe deletes them first"
+            )
         for row in fleet.snapshot.nodes():
             if row.name in devices and (status := holder_status(row)):
                 terminal.print_message(
@@ -245,7 +266,11 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
                 )
         if not yes:
             listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
-            click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
+            action = "delete all data from, and revoke," if wipe else "revoke"
+            click.confirm(f"Permanently {action} {listed}?", abort=True, err=True)
+        if wipe:
+            wipes.wipe_devices(fleet, devices)
+            fleet.snapshot.refresh()
         fetch_advice_input(fleet)
         identities = tuple(devices.values())
         fleet.submit(build_next_revocation_list(fleet, devices=identities))

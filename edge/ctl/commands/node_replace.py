@@ -19,7 +19,7 @@ from edge.ctl.commands.shared import join_file_output, join_tokens, revocation_a
 from edge.ctl.commands.shared.join_tokens import TokenRequest
 from edge.ctl.failover import vote_transfer, voter_status
 from edge.ctl.failover.vote_transfer import VoteTransfer
-from edge.ctl.fleet import approval, data_loss, former_devices
+from edge.ctl.fleet import approval, former_devices
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -241,13 +241,7 @@ def _token_in_file(fleet: Fleet, request: ReplaceRequest) -> str:
 
 def _confirm_revocation(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevice) -> None:
     rows = fleet.snapshot.nodes()
-    unlisted = NodeRow(name=old.name, id=old.id, site=old.site, labels={}, state="offline")
-    row = next((each for each in rows if each.id == old.id), unlisted)
-    lines = list(data_loss.describe_data_loss(row, rows))
-    data = "its last report lists this data:" if lines else "its last report lists no data"
-    terminal.print_message(f"{old.name} ({old.id}) at {old.site} is {row.state}; {data}")
-    for line in lines:
-        terminal.print_message(f"  {line}")
+    revocation_advice.print_data_loss(fleet, {old.id})
     is_needed = False
     if (voters := replacements.fetch_voters(fleet, old.site)) and old.id in voters.voters:
         online = vote_transfer.held_versions(voters, rows).keys() - {old.id}

@@ -8,7 +8,11 @@ import click
 from edge.api.nodes import VoucherRow
 from edge.ctl.commands.shared import join_file_output, join_tokens
 from edge.ctl.commands.shared.join_tokens import TokenRequest
-from edge.ctl.commands.shared.revocation_advice import fetch_advice_input, print_revocation_advice
+from edge.ctl.commands.shared.revocation_advice import (
+    fetch_advice_input,
+    print_data_loss,
+    print_revocation_advice,
+)
 from edge.ctl.fleet import approval, former_devices
 from edge.ctl.fleet.fleet import Fleet, normalise_hub_url, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -143,6 +147,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
             return None
         raise node_not_found(name)
     if not ledger.is_revoked(device):
+        print_data_loss(fleet, {device})
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)

@@ -1,16 +1,19 @@
 """Which data is lost together with a device, according to the devices' last reports."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from edge import units
 from edge.api.nodes import NodeRow
+from edge.documents import Deployment
 from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.names import deployment_of
 from edge.placement import data_moves
 
 
-def describe_data_loss(device: NodeRow, rows: Sequence[NodeRow]) -> Iterator[str]:
+def describe_data_loss(
+    device: NodeRow, rows: Sequence[NodeRow], deployments: Mapping[str, Deployment]
+) -> Iterator[str]:
     """Yield a line for each volume and each standby copy on a device."""
     others = [e for e in rows if e.site == device.site and e.id != device.id]
     others = [each for each in others if each.state != "revoked"]
@@ -19,6 +22,9 @@ def describe_data_loss(device: NodeRow, rows: Sequence[NodeRow]) -> Iterator[str
     for volume in device.volumes or ():
         unit = next((each for each in device.data or () if _has_volume(each, volume)), None)
         outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
+        has_backup = data_moves.backup_names(deployments.get(volume.deployment), volume)
+        if has_backup and not (unit and _best_holder(unit, others)):
+            outcome = "restored from its last backup, if there is one; later writes are LOST"
         yield f"{volume.deployment}/{volume.volume}: {outcome}"
     for unit in device.data or ():
         if unit.role == "copy":

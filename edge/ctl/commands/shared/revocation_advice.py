@@ -1,11 +1,32 @@
 """Lists the secrets to rotate and the voters to replace after devices are revoked."""
 
+from collections.abc import Collection
+
 from edge.ctl.failover import voter_status
+from edge.ctl.fleet import data_loss
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import terminal
 from edge.ctl.secrets import registry_logins
 from edge.registry import access, error_responses
+
+
+def print_data_loss(fleet: Fleet, devices: Collection[str]) -> bool:
+    """List the data on the devices with these IDs, and return whether they may have any."""
+    rows = {row.id: row for row in fleet.snapshot.nodes()}
+    remaining = [row for row in rows.values() if row.id not in devices]
+    has_data = False
+    for device in devices:
+        if (row := rows.get(device)) is None:
+            terminal.print_message(f"warning: the hub does not list {device}, or its data")
+            continue
+        lines = list(data_loss.describe_data_loss(row, remaining, fleet.snapshot.deployments()))
+        data = "its last report lists this data:" if lines else "its last report lists no data"
+        terminal.print_message(f"{row.name} ({row.id}) at {row.site} is {row.state}; {data}")
+        for line in lines:
+            terminal.print_message(f"  {line}")
+        has_data |= bool(lines)
+    return has_data
 
 
 def fetch_advice_input(fleet: Fleet) -> None:

@@ -16,7 +16,7 @@ def losses(volume, **neighbour):
     volumes = (VolumeStatus(deployment="shop", volume=volume, slot=DB),)
     device = row("n1", volumes=volumes, data=(data_status(volumes=("data",)),))
     standby = row("n2", **{"data": (data_status(role="copy"),), **neighbour})
-    (line,) = describe_data_loss(device, [device, standby])
+    (line,) = describe_data_loss(device, [device, standby], {})
     assert f"shop/{volume}" in line
     return line
 
@@ -39,6 +39,6 @@ def test_an_unusable_copy_saves_nothing(neighbour):
 
 
 def test_only_an_empty_report_means_that_nothing_is_lost():
-    assert not list(describe_data_loss(row("n1", volumes=()), []))
-    assert list(describe_data_loss(row("n1"), []))
-    assert list(describe_data_loss(row("n1", volumes=(), data=(data_status(role="copy"),)), []))
+    assert not list(describe_data_loss(row("n1", volumes=()), [], {}))
+    assert list(describe_data_loss(row("n1"), [], {}))
+    assert list(describe_data_loss(row("n1", volumes=(), data=(data_status(role="copy"),)), [], {}))
