@@ -22,6 +22,9 @@ class HubWord(Struct, frozen=True, kw_only=True):
     asks_for: Annotated[
         str, doc("signed documents that the hub lost in a restore and requests from devices")
     ] = ""
+    awaits_devices: Annotated[
+        bool, doc("whether the hub expects devices, and none has reported since it started")
+    ] = False
     lacks_broker: Annotated[bool, doc("whether the hub cannot reach the MQTT broker")] = False
     schema: Annotated[Counter, doc("the highest document schema version the hub supports")] = 1
     learns_names: Annotated[

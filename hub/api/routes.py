@@ -184,6 +184,7 @@ class Api:
                 version=self._info.version,
                 adopted=state.is_trusted_by_fleet,
                 asks_for=state.recovery.summary,
+                awaits_devices=self._writer.is_awaiting_devices,
                 lacks_broker=bool(state.broker_problem),
                 schema=schemas.newest_schema(),
                 learns_names=True,

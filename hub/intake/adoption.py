@@ -32,6 +32,7 @@ from hub.store.state import FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY
 META_ROOT_FINGERPRINT = "root"
 META_ADOPTION_CODE = "code"
 """Keys in the database's metadata table, written by ``edge-hub init``."""
+META_IS_REPLACEMENT = "replaces a lost hub"
 META_RESTORED_KEYS, META_RESTORED_CA = "restored keys", "restored ca"
 """Database keys under which a lost hub's private keys and CA wait until this hub restarts."""
 

@@ -194,6 +194,15 @@ class StateWriter:
         return hubkeys.encrypt_hub_key_backup(identity.export_keys(self.identity), trust.root)
 
     @property
+    def is_awaiting_devices(self) -> bool:
+        """Return whether no device has shown yet which documents this hub may have lost."""
+        if self._handler.last_counters:
+            return False
+        ledger = self.state.ledger
+        has_devices = not all(map(ledger.is_revoked, ledger.members))
+        return has_devices or adoption.META_IS_REPLACEMENT in self._meta
+
+    @property
     def reconnect_counts_by_device(self) -> Mapping[str, int]:
         """Return how often each device reconnected since the hub started, by name."""
         return self._handler.reconnects
@@ -437,7 +446,11 @@ class StateWriter:
         except (TrustError, ConfigError) as error:
             return self._refuse(Refused(reason="not-authorised", problem=str(error)))
         batch = _adoption_batch(adopted, request.now)
-        meta = {adoption.META_RESTORED_KEYS: text, adoption.META_RESTORED_CA: ca}
+        meta = {
+            adoption.META_RESTORED_KEYS: text,
+            adoption.META_RESTORED_CA: ca,
+            adoption.META_IS_REPLACEMENT: "yes",
+        }
         await self.database.commit(replace(batch, meta={**batch.meta, **meta}))
         self._is_stale = True
         self.replaced.set()

@@ -177,7 +177,7 @@ FILES: Mapping[str, Rule] = {
     "edgectl.json": _fields("edgectl python system fleet trust", hub=scrub.keep_only_url_origin),
     "doctor.json": _fields("level subject", text=FREE_TEXT, advice=FREE_TEXT),
     "hub.json": _fields(
-        "fleet key version adopted asks_for schema learns_names broker lacks_broker",
+        "fleet key version adopted asks_for awaits_devices schema learns_names broker lacks_broker",
         url=scrub.keep_only_url_origin,
     ),
     "nodes.json": NODE_FIELDS,
